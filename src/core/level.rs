@@ -124,6 +124,10 @@ capabilities! {
         records_ancestors,
         /// No member leads more than its share of the partitions, rounded up.
         leads_evenly,
+        /// A dataset can have any bytes, and can be replaced.
+        has_files,
+        /// The replicas of a new block pass it on to each other.
+        passes_blocks,
     }
 }
 

@@ -82,6 +82,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
         Request::Read { query, .. } => match query {
             Query::Get { .. }
             | Query::GetIn { .. }
+            | Query::Head { .. }
             | Query::GetCached { .. }
             | Query::GetMany { .. }
             | Query::Try { .. } => RequestKind::Get,

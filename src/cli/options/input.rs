@@ -66,7 +66,9 @@ impl Source {
             }
         };
         if value.len() > MAX_VALUE_BYTES {
-            let message = format!("not written: the value is larger than {MAX_VALUE_BYTES} bytes");
+            let message = format!(
+                "not written: the value is larger than {MAX_VALUE_BYTES} bytes. `roundtable dataset put` stores larger data."
+            );
             return Err(Failure::other(message));
         }
         Ok(value)

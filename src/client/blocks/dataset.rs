@@ -1,4 +1,4 @@
-//! A named dataset: create, read, remove, list.
+//! A named dataset: create, replace, read, remove, list.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use futures::Stream;
 
-use super::{DatasetReader, DatasetWriter};
+use super::{BlockTransfer, DatasetReader, DatasetWriter};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via, failure};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::batch::dataset::{CutError, Format, Manifest};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::id::{DatasetId, NodeId};
+use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_core::state_machine::{
-    Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset,
+    Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Replaces, Reply, SealedDataset,
 };
 use roundtable_core::wire::{BlockRefusal, BlockRequest, MemberView, Request, Rpc, RpcError};
 
-/// How long to wait for a node to note that a dataset is given up. Nodes that miss it find out by themselves.
-const GIVE_UP_LIMIT: Duration = Duration::from_millis(500);
+/// How long to wait for a node to note that a dataset is gone. Nodes that miss it find out by themselves.
+pub(super) const NOTICE_LIMIT: Duration = Duration::from_millis(500);
 /// How long to dial a member only to tell it something, and the pause between two looks at the link.
 const DIAL_LIMIT: Duration = Duration::from_secs(5);
 const DIAL_PAUSE: Duration = Duration::from_millis(5);
@@ -93,9 +93,19 @@ impl<R: Rpc> Dataset<R> {
     /// The dataset's blocks; `None` if it does not exist.
     #[doc(hidden)]
     pub async fn manifest(&self) -> Result<Option<Manifest>, Error> {
-        let Some(SealedDataset { summary, blocks, .. }) = self.ask(true).await? else { return Ok(None) };
+        Ok(self.versioned_manifest().await?.map(|(_, manifest)| manifest))
+    }
+
+    async fn versioned_manifest(&self) -> Result<Option<(Version, Manifest)>, Error> {
+        let Some(SealedDataset { version, summary, blocks }) = self.ask(true).await? else { return Ok(None) };
         let blocks = blocks.ok_or_else(unexpected)?;
-        Ok(Some(Manifest { id: summary.id, format: summary.format, blocks }))
+        Ok(Some((version, Manifest { id: summary.id, format: summary.format, blocks })))
+    }
+
+    /// The dataset's blocks, as the input of a sort or a job.
+    pub(crate) async fn input(&self) -> Result<Manifest, DatasetError> {
+        let manifest = self.manifest().await?.ok_or(DatasetError::NotFound)?;
+        if manifest.format == Format::Bytes { Err(DatasetError::NoRecords) } else { Ok(manifest) }
     }
 
     /// Whether the dataset with this id has been removed, or replaced by another.
@@ -129,7 +139,45 @@ impl<R: Rpc> Dataset<R> {
         if self.info().await?.is_some() {
             return Err(DatasetError::Exists);
         }
-        DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format).await
+        DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format, None).await
+    }
+
+    /// [`create`](Self::create) for a dataset that may exist. [`DatasetWriter::finish`] replaces it at one moment, so a
+    /// reader gets either the old bytes or the new ones. Reads that have begun can go on for ten minutes, unless the
+    /// nodes need the room.
+    ///
+    /// # Errors
+    /// If the swarm does not answer, or its upgrade is not finished.
+    pub async fn replace(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+        self.replacing(Replaces::Any, format).await
+    }
+
+    /// [`replace`](Self::replace), but only if the dataset is still at this version; `None`: if it doesn't exist.
+    ///
+    /// # Errors
+    /// [`DatasetError::Conflict`] if it is at another one, either now or from [`DatasetWriter::finish`].
+    pub async fn replace_if_version(
+        &self,
+        expected: Option<Version>,
+        format: Format,
+    ) -> Result<DatasetWriter<R>, DatasetError> {
+        let version = self.info().await?.map(|found| found.version);
+        if version != expected {
+            return Err(DatasetError::Conflict { version });
+        }
+        self.replacing(Replaces::Version(expected), format).await
+    }
+
+    /// Begins a replacement whose condition is checked only at its end.
+    #[doc(hidden)]
+    pub async fn replacing(
+        &self,
+        replaces: Replaces,
+        format: Format,
+    ) -> Result<DatasetWriter<R>, DatasetError> {
+        roundtable_core::state_machine::Key::from(&self.name[..]).check().map_err(Error::from)?;
+        let id = DatasetId(rand::random());
+        DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format, Some(replaces)).await
     }
 
     /// Starts to read the dataset. The client's deadline applies to each block.
@@ -137,8 +185,10 @@ impl<R: Rpc> Dataset<R> {
     /// # Errors
     /// [`DatasetError::NotFound`] if the dataset does not exist; or if the swarm does not answer.
     pub async fn read(&self) -> Result<DatasetReader<R>, DatasetError> {
-        let manifest = self.manifest().await?.ok_or(DatasetError::NotFound)?;
-        DatasetReader::begin(self.client.clone(), self.name.clone(), manifest).await
+        let (found, transfer) =
+            tokio::join!(biased; self.versioned_manifest(), BlockTransfer::new(self.client.clone()));
+        let (version, manifest) = found?.ok_or(DatasetError::NotFound)?;
+        Ok(DatasetReader::new(transfer?, self.name.clone(), version, &manifest))
     }
 
     /// Removes the dataset. Returns whether it existed. Each node deletes its blocks soon after; reads in progress may
@@ -147,7 +197,13 @@ impl<R: Rpc> Dataset<R> {
     /// # Errors
     /// [`Error::outcome`] says whether the dataset may have been removed.
     pub async fn remove(&self) -> Result<bool, Error> {
-        match self.client.write(Operation::RemoveDataset { name: self.name.clone(), id: None }).await? {
+        self.remove_if(None).await
+    }
+
+    /// [`remove`](Self::remove); with `id`, only if it is that dataset.
+    #[doc(hidden)]
+    pub async fn remove_if(&self, id: Option<DatasetId>) -> Result<bool, Error> {
+        match self.client.write(Operation::RemoveDataset { name: self.name.clone(), id }).await? {
             Reply::DatasetRemoved { id: None } => Ok(false),
             Reply::DatasetRemoved { id: Some(id) } => {
                 give_up(&self.client, id).await;
@@ -166,7 +222,7 @@ impl<R> fmt::Debug for Dataset<R> {
 
 /// Tells the members that a dataset is removed or will never be sealed. Those that miss it learn it from the others.
 pub(crate) async fn give_up(client: &Client, dataset: DatasetId) {
-    tell_members(client, BlockRequest::GiveUp { dataset }, GIVE_UP_LIMIT).await;
+    tell_members(client, BlockRequest::GiveUp { dataset }, NOTICE_LIMIT).await;
 }
 
 /// Sends a request to each running member with data, and waits at most for `limit`.
@@ -238,9 +294,23 @@ pub enum DatasetError {
     /// that may have happened.
     #[error(transparent)]
     Store(#[from] Error),
-    /// The dataset was removed while it was being read. Its name may belong to another dataset by now.
+    /// The dataset was removed while it was being read.
     #[error("the dataset was deleted while it was being read")]
     Removed,
+    /// Another dataset has taken the name while this one was being read, and the nodes no longer have the old blocks.
+    #[error("the dataset was replaced while it was being read, and its old blocks are deleted by now")]
+    Replaced,
+    /// The dataset is not at the expected version. Nothing was changed.
+    #[error("conflict: the dataset {}", version.map_or("does not exist".to_owned(), |it| format!("is at version {it}")))]
+    Conflict {
+        /// Its version; `None` if it doesn't exist.
+        version: Option<Version>,
+    },
+    /// A sort or a job was given a dataset in [`Format::Bytes`]. Nothing was done.
+    #[error(
+        "the dataset is stored as bytes, without records: it has a line above 1 MiB, or was written as bytes"
+    )]
+    NoRecords,
 }
 
 impl DatasetError {
@@ -255,7 +325,11 @@ impl DatasetError {
             Self::Store(error) => error.is_retryable(),
             other => matches!(
                 other,
-                Self::NotKept { .. } | Self::BlockMissing { .. } | Self::Dissolved | Self::Removed
+                Self::NotKept { .. }
+                    | Self::BlockMissing { .. }
+                    | Self::Dissolved
+                    | Self::Removed
+                    | Self::Replaced
             ),
         }
     }

@@ -1,18 +1,19 @@
 //! Datasets: data too large for a value, stored as blocks on several members.
 //!
 //! [`Dataset`] names a dataset, [`DatasetWriter`] cuts a stream into blocks and sends each to its
-//! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, and `transfer` moves
-//! one block. `sealing` ends a write, `backup` adds datasets to backups, and `census` counts their copies.
+//! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, `transfer` moves
+//! one block, and `chain` lets its replicas pass it on. `sealing` ends a write, `backup` adds datasets to backups, and `census` counts their copies.
 //!
 //! Members store, repair and scrub the blocks in `node/services/blocks`.
 //!
 //! **Method.** Raft replicates only a dataset's *manifest*, which describes its blocks. A block counts as written when
 //! a majority of its replicas has stored it. Then one write *seals* the dataset: it stores the manifest under its name.
 //! A dataset never changes, so a block with the right checksum is valid wherever it is. One write removes the manifest,
-//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its writer, and one
+//! and each node then deletes its blocks. One write also replaces it, and the old blocks then stay for a while. An unfinished dataset goes 15 minutes after its writer, and one
 //! that is `temporary` goes with its owner.
 
 mod census;
+mod chain;
 mod dataset;
 mod placement;
 mod reader;
@@ -34,5 +35,5 @@ pub use sealing::Confirmation;
 pub(crate) use sealing::publish;
 pub(crate) use sealing::{LatestOutput, keeping_alive};
 pub use temporary::{Temporary, is_temporary, remove_abandoned};
-pub use transfer::{BLOCK_LIMIT, BlockTransfer, Search, verify_on};
+pub use transfer::{BLOCK_LIMIT, BlockTransfer, LAGGARD_GRACE, Search, verify_on};
 pub use writer::DatasetWriter;

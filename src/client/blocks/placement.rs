@@ -27,6 +27,9 @@ pub struct Placement {
     addresses: VecMap<NodeId, Vec<String>>,
     draining: Vec<NodeId>,
     workers: Vec<NodeId>,
+    /// The running members with data.
+    holders: Vec<NodeId>,
+    pub(super) level: Level,
 }
 
 impl Placement {
@@ -56,6 +59,8 @@ impl Placement {
         };
         Some(Self {
             workers: view.members.iter().filter(is_worker).map(|member| member.node).collect(),
+            holders: view.holders().map(|member| member.node).collect(),
+            level: layout.level,
             swarm: view.swarm,
             ring,
             earlier,
@@ -105,6 +110,11 @@ impl Placement {
     /// Whether a member is moving its data to others.
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.draining.contains(&node)
+    }
+
+    /// Whether a node is a running member with data.
+    pub(super) fn is_holder(&self, node: NodeId) -> bool {
+        self.holders.contains(&node)
     }
 
     /// The nodes that should store a block.

@@ -1,18 +1,25 @@
 //! Reads a dataset.
 
-use std::fmt;
+use std::collections::VecDeque;
 use std::marker::PhantomData;
+use std::ops::Range;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream};
-use tokio::time::sleep;
+use futures::{Stream, stream};
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::task::JoinSet;
 
-use super::{BlockTransfer, Dataset, DatasetError};
-use crate::handle::{Client, Via};
+use super::writer::joined;
+use super::{BlockTransfer, DatasetError};
+use crate::handle::{Error, Via};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::batch::dataset::{BlockId, BlockInfo, DatasetSummary, Manifest};
+use roundtable_core::id::Version;
 use roundtable_core::wire::Rpc;
 
 /// Blocks that one reader fetches in parallel.
@@ -21,72 +28,146 @@ const READ_AHEAD: usize = 4;
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads a dataset; created by [`Dataset::read`](super::Dataset::read).
+///
+/// It is an [`AsyncRead`], so [`tokio::io::copy`] writes it to a file. An I/O error then holds a [`DatasetError`].
 pub struct DatasetReader<R = AnyRpc> {
     transfer: Arc<BlockTransfer>,
-    name: Vec<u8>,
-    manifest: Manifest,
+    name: Arc<[u8]>,
+    version: Version,
+    summary: DatasetSummary,
+    /// The blocks that are not asked for yet, each with the part that is wanted.
+    wanted: VecDeque<(BlockInfo, Range<usize>)>,
+    /// One task for each block, in order.
+    fetching: VecDeque<JoinSet<Result<Bytes, DatasetError>>>,
+    /// The rest of the block that [`AsyncRead`] has begun.
+    unread: Bytes,
+    failure: Option<DatasetError>,
     rpc: Via<R>,
 }
 
 impl<R: Rpc> DatasetReader<R> {
-    pub(super) async fn begin(
-        client: Client,
+    pub(super) fn new(
+        transfer: Arc<BlockTransfer>,
         name: Vec<u8>,
-        manifest: Manifest,
-    ) -> Result<Self, DatasetError> {
-        Ok(Self { transfer: BlockTransfer::new(client).await?, name, manifest, rpc: PhantomData })
+        version: Version,
+        manifest: &Manifest,
+    ) -> Self {
+        Self {
+            transfer,
+            name: name.into(),
+            version,
+            summary: manifest.summary(),
+            wanted: manifest.blocks.iter().map(|block| (*block, 0..block.length as usize)).collect(),
+            fetching: VecDeque::new(),
+            unread: Bytes::new(),
+            failure: None,
+            rpc: PhantomData,
+        }
     }
 
     /// The dataset that is read.
     pub fn summary(&self) -> DatasetSummary {
-        self.manifest.summary()
+        self.summary
     }
 
-    /// Streams the blocks in order. Each is verified and contains whole records; together they are the written data,
-    /// byte for byte. At most four blocks of 1 MiB are in memory. If one replica does not return a block, the next one
-    /// is asked. The stream ends after its first error.
-    pub fn blocks(self) -> impl Stream<Item = Result<Bytes, DatasetError>> + Send + 'static {
-        let Self { transfer, name, manifest, .. } = self;
-        let named = Arc::new(transfer.client.dataset(name));
-        let Manifest { id: dataset, blocks, .. } = manifest;
-        let mut failed = false;
-        stream::iter(blocks)
-            .map(move |info| {
-                let transfer = Arc::clone(&transfer);
-                let named = Arc::clone(&named);
-                async move { fetch(&transfer, &named, BlockId { dataset, number: info.number }, info).await }
-            })
-            .buffered(READ_AHEAD)
-            .take_while(move |block| std::future::ready(!std::mem::replace(&mut failed, block.is_err())))
+    /// Its version, for [`Dataset::replace_if_version`](super::Dataset::replace_if_version).
+    pub fn version(&self) -> Version {
+        self.version
+    }
+
+    /// Limits a new reader to these bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(mut self, range: &Range<u64>) -> Self {
+        let mut start = 0;
+        self.wanted.retain_mut(|(block, part)| {
+            let inside =
+                |at: u64| usize::try_from(at.saturating_sub(start)).map_or(part.end, |at| at.min(part.end));
+            *part = inside(range.start)..inside(range.end);
+            start += u64::from(block.length);
+            part.start < part.end
+        });
+        self
+    }
+
+    /// Streams the blocks in order. Each is verified and contains whole records, if the format has any; together they
+    /// are the written data, byte for byte. At most four blocks of 1 MiB are in memory. If one replica does not return a
+    /// block, the next one is asked. The stream ends after its first error.
+    pub fn blocks(mut self) -> impl Stream<Item = Result<Bytes, DatasetError>> + Send + 'static {
+        stream::poll_fn(
+            move |context| {
+                if self.failure.is_some() { Poll::Ready(None) } else { self.poll_block(context) }
+            },
+        )
+    }
+
+    fn poll_block(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, DatasetError>>> {
+        if let Some(failure) = &self.failure {
+            return Poll::Ready(Some(Err(failure.clone())));
+        }
+        if !self.unread.is_empty() {
+            return Poll::Ready(Some(Ok(std::mem::take(&mut self.unread))));
+        }
+        while self.fetching.len() < READ_AHEAD
+            && let Some((info, part)) = self.wanted.pop_front()
+        {
+            let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
+            let block = BlockId { dataset: self.summary.id, number: info.number };
+            let fetched = async move { Ok(fetch(&transfer, &name, block, info).await?.slice(part)) };
+            self.transfer.client.spawn_in(self.fetching.push_back_mut(JoinSet::new()), fetched);
+        }
+        let Some(next) = self.fetching.front_mut() else { return Poll::Ready(None) };
+        let block = ready!(next.poll_join_next(context)).map_or(Err(Error::Closed.into()), joined);
+        self.fetching.pop_front();
+        if let Err(error) = &block {
+            self.failure = Some(error.clone());
+            self.fetching.clear();
+        }
+        Poll::Ready(Some(block))
     }
 }
 
-/// Fetches a block. If that fails or takes long, finds out whether its dataset has been removed.
+impl<R: Rpc> AsyncRead for DatasetReader<R> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if let Some(block) = ready!(this.poll_block(context)) {
+            this.unread = block.map_err(io::Error::other)?;
+            into.put_slice(&this.unread.split_to(into.remaining().min(this.unread.len())));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Fetches a block. While no node has it, finds out whether its dataset has been removed or replaced.
 async fn fetch(
     transfer: &BlockTransfer,
-    dataset: &Dataset,
+    name: &[u8],
     block: BlockId,
     info: BlockInfo,
 ) -> Result<Bytes, DatasetError> {
-    let is_removed = async || dataset.is_gone(block.dataset).await == Ok(true);
-    let removal = async {
-        sleep(REMOVAL_INTERVAL).await;
-        while !is_removed().await {
-            sleep(REMOVAL_INTERVAL).await;
+    let client = &transfer.client;
+    let deadline = client.now() + client.deadline();
+    loop {
+        let until = deadline.min(client.now() + REMOVAL_INTERVAL);
+        let missing = match transfer.get_until(block, info, until, deadline).await {
+            Err(missing @ DatasetError::BlockMissing { .. }) => missing,
+            result => return result,
+        };
+        match client.with_deadline(REMOVAL_INTERVAL).dataset(name).info().await {
+            Ok(None) => return Err(DatasetError::Removed),
+            Ok(Some(found)) if found.summary.id != block.dataset => return Err(DatasetError::Replaced),
+            _ if client.now() >= deadline => return Err(missing),
+            _ => {}
         }
-    };
-    let fetched = tokio::select! {
-        biased;
-        fetched = transfer.get(block, info) => fetched,
-        () = removal => return Err(DatasetError::Removed),
-    };
-    // A short deadline may pass before the first look.
-    let is_unchecked = fetched.is_err() && transfer.client.deadline() < 2 * REMOVAL_INTERVAL;
-    if is_unchecked && is_removed().await { Err(DatasetError::Removed) } else { fetched }
+    }
 }
 
 impl<R> fmt::Debug for DatasetReader<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DatasetReader").field("dataset", &self.manifest.id).finish_non_exhaustive()
+        f.debug_struct("DatasetReader").field("dataset", &self.summary.id).finish_non_exhaustive()
     }
 }

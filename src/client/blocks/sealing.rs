@@ -15,13 +15,13 @@ use std::time::Duration;
 use futures::stream::{self, FuturesUnordered};
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::dataset::tell_members;
+use super::dataset::{NOTICE_LIMIT, tell_members};
 use super::{BlockTransfer, DatasetError, Placement};
 use crate::handle::{Client, Error, failure};
 use roundtable_core::batch::dataset::{BlockId, BlockInfo, Manifest, UNSEALED_TTL};
-use roundtable_core::id::{DatasetId, NodeId};
+use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Operation, Reply};
+use roundtable_core::state_machine::{Operation, Replaces, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{BlockRefusal, BlockRequest};
 
@@ -97,10 +97,10 @@ impl Confirmation {
 
 impl BlockTransfer {
     /// Publishes a dataset under its name, if a majority of the replicas has each of its blocks.
-    pub(crate) async fn seal(&self, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
+    pub(crate) async fn seal(&self, name: &[u8], manifest: Manifest) -> Result<Version, DatasetError> {
         let began = self.client.now();
         self.confirm(name, &manifest).await?;
-        publish(&self.client, name, manifest.clone()).await?;
+        let version = publish(&self.client, name, manifest.clone()).await?;
         // If this process was suspended in between, the confirmation has expired.
         if self.client.now().since(began) >= UNSEALED_TTL / 2
             && let Err(error) = self.confirm(name, &manifest).await
@@ -109,7 +109,37 @@ impl BlockTransfer {
             self.client.write(removal).await.map_err(|_| Error::Unknown)?;
             return Err(error);
         }
-        Ok(())
+        Ok(version)
+    }
+
+    /// [`seal`](Self::seal) in place of another dataset.
+    pub(super) async fn replace(
+        &self,
+        name: &[u8],
+        manifest: Manifest,
+        replaces: Replaces,
+    ) -> Result<Version, DatasetError> {
+        // A replacement can't be taken back, so it must arrive while its confirmation is valid.
+        let limit = UNSEALED_TTL / 4;
+        loop {
+            let began = self.client.now();
+            self.confirm(name, &manifest).await?;
+            if self.client.now().since(began) < limit {
+                break;
+            }
+        }
+        let client = self.client.with_deadline(self.client.deadline().min(limit));
+        match client.write(Operation::ReplaceDataset { name: name.to_vec(), manifest, replaces }).await? {
+            Reply::DatasetReplaced { version, earlier } => {
+                if let Some(dataset) = earlier {
+                    tell_members(&client, BlockRequest::Retire { dataset }, NOTICE_LIMIT).await;
+                }
+                Ok(version)
+            }
+            Reply::Conflict { version } => Err(DatasetError::Conflict { version }),
+            Reply::TooManyDatasets => Err(DatasetError::TooMany),
+            other => Err(failure(&other).into()),
+        }
     }
 
     async fn confirm(&self, name: &[u8], manifest: &Manifest) -> Result<(), DatasetError> {
@@ -150,10 +180,14 @@ impl BlockTransfer {
 }
 
 /// Stores a manifest under its name.
-pub(crate) async fn publish(client: &Client, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
+pub(crate) async fn publish(
+    client: &Client,
+    name: &[u8],
+    manifest: Manifest,
+) -> Result<Version, DatasetError> {
     let operation = Operation::SealDataset { name: name.to_vec(), manifest };
     match client.write(operation).await? {
-        Reply::DatasetSealed { .. } => Ok(()),
+        Reply::DatasetSealed { version } => Ok(version),
         Reply::DatasetExists { .. } => Err(DatasetError::Exists),
         Reply::TooManyDatasets => Err(DatasetError::TooMany),
         other => Err(failure(&other).into()),

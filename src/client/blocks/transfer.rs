@@ -8,17 +8,19 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
+use super::chain::Pace;
 use super::{DatasetError, Evidence, Placement};
 use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use roundtable_core::access::Rights;
 use roundtable_core::batch::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, MAX_VERIFIED_BLOCKS, Refusal, Request,
-    Response, Rpc, RpcError,
+    BlockCopy, BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, MAX_VERIFIED_BLOCKS, Refusal,
+    Request, Response, Rpc, RpcError,
 };
 
 /// A placement older than this is refreshed before the next block.
@@ -32,17 +34,18 @@ pub const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time with one placement before it is refreshed.
-const ROUND_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const ROUND_LIMIT: Duration = Duration::from_secs(10);
 /// How long to wait for one node to return a block before the next is asked.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How long to wait for the last replicas once a majority has a block: otherwise they get it from the other replicas.
-const LAGGARD_GRACE: Duration = Duration::from_millis(200);
+pub const LAGGARD_GRACE: Duration = Duration::from_millis(200);
 
 /// The state that all blocks of one writer or reader share.
 #[derive(Debug)]
 pub struct BlockTransfer {
     pub(super) client: Client,
     placement: Mutex<(Arc<Placement>, Timestamp)>,
+    pub(super) pace: Mutex<Pace>,
 }
 
 impl BlockTransfer {
@@ -53,7 +56,7 @@ impl BlockTransfer {
     pub async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
         let placement = fetch(&client).await?;
         let now = client.now();
-        Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)) }))
+        Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)), pace: Mutex::default() }))
     }
 
     /// Where blocks belong. With `fresh`, or if it is too old, requests a new view; keeps the old placement if that
@@ -74,7 +77,14 @@ impl BlockTransfer {
         Ok(found)
     }
 
-    /// Sends a block to its replicas. Returns when a majority of them has stored it.
+    /// Whether the swarm is known to lack datasets of bytes and replacements. Otherwise the name's partition decides.
+    pub(super) fn lacks_files(&self) -> bool {
+        let level = lock(&self.placement).0.level;
+        level >= Level::FLOOR && !level.has_files()
+    }
+
+    /// Sends a block to its replicas: along a chain, and if that fails, to each one. Returns when a majority of them has
+    /// stored it.
     pub(crate) async fn put(
         &self,
         block: BlockId,
@@ -84,21 +94,19 @@ impl BlockTransfer {
     ) -> Result<(), DatasetError> {
         let least = if block.dataset.is_scratch() { SCRATCH_PUT_LIMIT } else { PUT_LIMIT };
         let deadline = self.client.now() + self.client.deadline().max(least);
+        let copy = BlockCopy { block, name: name.to_vec(), checksum, bytes: bytes.clone() };
         let mut fresh = false;
         loop {
             let placement = self.placement(fresh).await?;
             let replicas = placement.replicas(block);
             let needed = Placement::majority(replicas.len());
+            let is_chained = !fresh && replicas.len() > 1 && placement.level.passes_blocks();
+            if is_chained && self.pass(&placement, &copy, replicas, needed).await.len() >= needed {
+                return Ok(());
+            }
             let until = deadline.min(self.client.now() + ROUND_LIMIT);
-            let mut puts: FuturesUnordered<_> = replicas
-                .iter()
-                .map(|node| {
-                    let name = name.to_vec();
-                    let bytes = bytes.clone();
-                    let request = BlockRequest::Put { block, name, checksum, bytes };
-                    self.ask_until(&placement, *node, request, until)
-                })
-                .collect();
+            let put = |node: &NodeId| self.ask_until(&placement, *node, copy.clone().into(), until);
+            let mut puts: FuturesUnordered<_> = replicas.iter().map(put).collect();
             let mut stored = 0;
             let mut reason = None;
             let linked = self.client.rpc().linked();
@@ -180,7 +188,7 @@ impl BlockTransfer {
     }
 
     /// Asks one node until it answers or the time is over. A node that has just joined opens its blocks within a second.
-    async fn ask_until(
+    pub(super) async fn ask_until(
         &self,
         placement: &Placement,
         node: NodeId,
@@ -201,6 +209,17 @@ impl BlockTransfer {
     /// [`DatasetError::BlockMissing`] if no node sends it before the deadline.
     pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
         let deadline = self.client.now() + self.client.deadline();
+        self.get_until(block, info, deadline, deadline).await
+    }
+
+    /// As [`get`](Self::get), but begins no further round through the nodes after `until`.
+    pub(super) async fn get_until(
+        &self,
+        block: BlockId,
+        info: BlockInfo,
+        until: Timestamp,
+        deadline: Timestamp,
+    ) -> Result<Bytes, DatasetError> {
         let mut fresh = false;
         let mut search = Search::Nearby;
         let is_right =
@@ -211,7 +230,7 @@ impl BlockTransfer {
             {
                 return Ok(bytes);
             }
-            if self.client.now() >= deadline {
+            if self.client.now() >= until {
                 return Err(DatasetError::BlockMissing { number: block.number });
             }
             fresh = true;
@@ -348,7 +367,7 @@ pub enum Search {
     Everywhere,
 }
 
-enum Answered {
+pub(super) enum Answered {
     Yes(BlockResponse),
     /// Worth another try a little later.
     NotNow,

@@ -1,41 +1,54 @@
 //! Writes a dataset.
 
 use std::convert::Infallible;
-use std::fmt;
+use std::future::poll_fn;
 use std::marker::PhantomData;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::{fmt, io};
 
 use bytes::Bytes;
-use tokio::task::JoinSet;
+use tokio::io::AsyncWrite;
+use tokio::task::{JoinError, JoinSet};
 
 use super::sealing::keep_alive;
 use super::{BlockTransfer, DatasetError, give_up};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::batch::dataset::{
-    Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
+    Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, MAX_RECORD_BYTES,
+    Manifest,
 };
-use roundtable_core::id::DatasetId;
+use roundtable_core::id::{DatasetId, Version};
+use roundtable_core::state_machine::Replaces;
 use roundtable_core::wire::Rpc;
 
 /// Blocks that one writer sends in parallel.
 const MAX_UNDER_WAY: usize = 4;
 
-/// Writes a dataset; created by [`Dataset::create`](super::Dataset::create).
+/// Writes a dataset; created by [`Dataset::create`](super::Dataset::create) or
+/// [`Dataset::replace`](super::Dataset::replace).
 ///
-/// At most four blocks of 1 MiB and the one being filled are in memory. The dataset is not visible before
+/// At most four blocks of 1 MiB and the next two are in memory. The dataset is not visible before
 /// [`finish`](Self::finish) succeeds. The nodes keep its blocks while the writer exists, however long it pauses. Call
 /// [`abort`](Self::abort) to give it up; if the writer is only dropped, they delete the blocks a quarter of an hour later.
+///
+/// It is an [`AsyncWrite`], so [`tokio::io::copy`] fills it from a file. An I/O error then holds a [`DatasetError`].
+/// Neither a flush nor a shutdown publishes the dataset: call [`finish`](Self::finish) afterwards.
 pub struct DatasetWriter<R = AnyRpc> {
     transfer: Arc<BlockTransfer>,
     name: Arc<[u8]>,
     id: DatasetId,
-    format: Format,
+    /// `None`: the name must be free.
+    replaces: Option<Replaces>,
     cutter: Cutter,
-    /// Reused between calls.
+    /// The blocks that wait to be sent.
     full: Vec<Block>,
     under_way: JoinSet<Result<BlockInfo, DatasetError>>,
     kept: Vec<BlockInfo>,
+    /// After a failure, data is missing, so every later call fails too.
+    failure: Option<DatasetError>,
     /// The task that tells the nodes that this writer is alive.
     _keeping: JoinSet<Infallible>,
     next: u32,
@@ -48,44 +61,50 @@ impl<R: Rpc> DatasetWriter<R> {
         name: Vec<u8>,
         id: DatasetId,
         format: Format,
+        replaces: Option<Replaces>,
     ) -> Result<Self, DatasetError> {
         let mut keeping = JoinSet::new();
         client.spawn_in(&mut keeping, keep_alive(client.clone(), id));
-        Ok(Self {
+        let writer = Self {
             _keeping: keeping,
             transfer: BlockTransfer::new(client).await?,
             name: name.into(),
             id,
-            format,
+            replaces,
             cutter: Cutter::new(format),
             full: Vec::new(),
             under_way: JoinSet::new(),
             kept: Vec::new(),
+            failure: None,
             next: 0,
             rpc: PhantomData,
-        })
+        };
+        writer.check_level().map(|()| writer)
+    }
+
+    /// If a record turns out too long, the dataset gets [`Format::Bytes`] instead of failing.
+    #[must_use]
+    pub fn or_bytes(mut self) -> Self {
+        self.cutter.fall_back_to_bytes();
+        self
     }
 
     /// Writes the next bytes, cut anywhere. Waits while four blocks are being sent.
     ///
     /// # Errors
     /// No dataset is created then, and its blocks are given up.
-    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), DatasetError> {
-        let result = self.try_write(bytes).await;
+    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), DatasetError> {
+        let written = poll_fn(|context| {
+            while !bytes.is_empty() {
+                bytes = &bytes[ready!(self.poll_push(context, bytes))?..];
+            }
+            self.poll_send(context, MAX_UNDER_WAY)
+        });
+        let result = written.await;
         if result.is_err() {
             self.break_off().await;
         }
         result
-    }
-
-    async fn try_write(&mut self, bytes: &[u8]) -> Result<(), DatasetError> {
-        let mut full = std::mem::take(&mut self.full);
-        let cut = self.cutter.push(bytes, &mut full);
-        for block in full.drain(..) {
-            self.send(block).await?;
-        }
-        self.full = full;
-        Ok(cut?)
     }
 
     /// Writes the next record, without its terminator.
@@ -93,11 +112,12 @@ impl<R: Rpc> DatasetWriter<R> {
     /// # Errors
     /// [`DatasetError::Record`] if the record is not valid in this format; otherwise as [`write`](Self::write).
     pub async fn write_record(&mut self, content: &[u8]) -> Result<(), DatasetError> {
+        let format = self.cutter.format();
         let mut record = Vec::with_capacity(content.len() + 4);
-        self.format.append(&mut record, content);
-        let is_one = self.format.records(&record).eq([content]);
+        format.append(&mut record, content);
+        let is_one = format != Format::Bytes && format.records(&record).eq([content]);
         if !is_one || record.len() > MAX_RECORD_BYTES {
-            return Err(DatasetError::Record(self.format));
+            return Err(DatasetError::Record(format));
         }
         self.write(&record).await
     }
@@ -111,30 +131,55 @@ impl<R: Rpc> DatasetWriter<R> {
     /// name.
     ///
     /// # Errors
-    /// No dataset is created then, and its blocks are given up, unless the error is [`DatasetError::Store`] with
-    /// [`Error::Unknown`]: then the complete dataset may exist.
-    pub async fn finish(mut self) -> Result<DatasetSummary, DatasetError> {
-        let result = self.end().await;
+    /// No dataset is created or replaced then, and the new blocks are given up, unless the error is
+    /// [`DatasetError::Store`] with [`Error::Unknown`]: then the complete dataset may exist.
+    pub async fn finish(self) -> Result<DatasetSummary, DatasetError> {
+        Ok(self.publish(|_| false).await?.1)
+    }
+
+    /// [`finish`](Self::finish), which also returns the version. If a replacement finds another version than it expects,
+    /// it replaces that one if `accepts` says so.
+    #[doc(hidden)]
+    pub async fn publish(
+        mut self,
+        accepts: impl Fn(Option<Version>) -> bool + Send,
+    ) -> Result<(Version, DatasetSummary), DatasetError> {
+        let result = self.end(accepts).await;
         if !matches!(result, Ok(_) | Err(DatasetError::Store(Error::Unknown))) {
             self.break_off().await;
         }
         result
     }
 
-    async fn end(&mut self) -> Result<DatasetSummary, DatasetError> {
-        let cutter = std::mem::replace(&mut self.cutter, Cutter::new(self.format));
-        let mut full = Vec::new();
-        cutter.finish(&mut full)?;
-        for block in full {
-            self.send(block).await?;
+    async fn end(
+        &mut self,
+        accepts: impl Fn(Option<Version>) -> bool + Send,
+    ) -> Result<(Version, DatasetSummary), DatasetError> {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        let format = self.cutter.format();
+        std::mem::replace(&mut self.cutter, Cutter::new(format)).finish(&mut self.full)?;
+        poll_fn(|context| self.poll_send(context, 0)).await?;
+        let mut blocks = std::mem::take(&mut self.kept);
+        blocks.sort_unstable_by_key(|block| block.number);
+        if format == Format::Bytes {
+            // Its first blocks may have been cut as lines.
+            for block in &mut blocks {
+                block.records = 0;
+            }
         }
-        while self.take_one().await? {}
-        self.kept.sort_unstable_by_key(|block| block.number);
-        let blocks = std::mem::take(&mut self.kept);
-        let manifest = Manifest { id: self.id, format: self.format, blocks };
+        let manifest = Manifest { id: self.id, format, blocks };
         let summary = manifest.summary();
-        self.transfer.seal(&self.name, manifest).await?;
-        Ok(summary)
+        let Some(mut replaces) = self.replaces else {
+            return Ok((self.transfer.seal(&self.name, manifest).await?, summary));
+        };
+        loop {
+            match self.transfer.replace(&self.name, manifest.clone(), replaces).await {
+                Err(DatasetError::Conflict { version }) if accepts(version) => {
+                    replaces = Replaces::Version(version);
+                }
+                result => return Ok((result?, summary)),
+            }
+        }
     }
 
     /// Gives up the dataset: the reachable nodes delete its blocks.
@@ -147,37 +192,75 @@ impl<R: Rpc> DatasetWriter<R> {
         give_up(&self.transfer.client, self.id).await;
     }
 
-    async fn send(&mut self, block: Block) -> Result<(), DatasetError> {
-        while self.under_way.len() >= MAX_UNDER_WAY {
-            self.take_one().await?;
+    /// Fails before more is sent, if the swarm would refuse the dataset at the end.
+    fn check_level(&self) -> Result<(), DatasetError> {
+        let is_file = self.replaces.is_some() || self.cutter.format() == Format::Bytes;
+        if is_file && self.transfer.lacks_files() { Err(Error::Unfinished.into()) } else { Ok(()) }
+    }
+
+    /// Takes some of the bytes, and returns their number.
+    fn poll_push(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize, DatasetError>> {
+        ready!(self.poll_send(context, MAX_UNDER_WAY))?;
+        let bytes = &bytes[..bytes.len().min(MAX_BLOCK_BYTES)];
+        let cut = self.cutter.push(bytes, &mut self.full).map_err(DatasetError::from);
+        self.failure = cut.and_then(|()| self.check_level()).err();
+        Poll::Ready(self.failure.clone().map_or(Ok(bytes.len()), Err))
+    }
+
+    /// Sends all full blocks, and waits until at most `most` of them are not stored yet.
+    fn poll_send(&mut self, context: &mut Context<'_>, most: usize) -> Poll<Result<(), DatasetError>> {
+        while self.failure.is_none() {
+            let step = if !self.full.is_empty() && self.under_way.len() < MAX_UNDER_WAY {
+                self.send_next()
+            } else if !self.full.is_empty() || self.under_way.len() > most {
+                let stored = ready!(self.under_way.poll_join_next(context));
+                stored.map_or(Err(Error::Closed.into()), joined).map(|block| self.kept.push(block))
+            } else {
+                break;
+            };
+            self.failure = step.err();
         }
-        let number = self.next;
-        if number as usize >= MAX_BLOCKS {
+        Poll::Ready(self.failure.clone().map_or(Ok(()), Err))
+    }
+
+    fn send_next(&mut self) -> Result<(), DatasetError> {
+        let id = BlockId { dataset: self.id, number: self.next };
+        if id.number as usize >= MAX_BLOCKS {
             return Err(DatasetError::TooLong);
         }
         self.next += 1;
-        let transfer = Arc::clone(&self.transfer);
-        let name = Arc::clone(&self.name);
-        let id = BlockId { dataset: self.id, number };
-        let write = async move { transfer.write(id, &name, block).await };
-        self.transfer.client.spawn_in(&mut self.under_way, write);
-        Ok(())
+        let (transfer, name, block) =
+            (Arc::clone(&self.transfer), Arc::clone(&self.name), self.full.remove(0));
+        let tasks = self.under_way.len();
+        self.transfer
+            .client
+            .spawn_in(&mut self.under_way, async move { transfer.write(id, &name, block).await });
+        // Without a runtime, no task has started.
+        if self.under_way.len() > tasks { Ok(()) } else { Err(Error::Closed.into()) }
+    }
+}
+
+/// The result of a task that moves a block.
+pub(super) fn joined<T>(task: Result<Result<T, DatasetError>, JoinError>) -> Result<T, DatasetError> {
+    task.unwrap_or_else(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        // Its runtime has ended.
+        Err(_) => Err(Error::Unreachable.into()),
+    })
+}
+
+impl<R: Rpc> AsyncWrite for DatasetWriter<R> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.get_mut().poll_push(context, bytes).map_err(io::Error::other)
     }
 
-    /// Waits until a block is stored; `false`: none is being sent.
-    async fn take_one(&mut self) -> Result<bool, DatasetError> {
-        match self.under_way.join_next().await {
-            None => Ok(false),
-            Some(Ok(kept)) => {
-                self.kept.push(kept?);
-                Ok(true)
-            }
-            Some(Err(error)) => match error.try_into_panic() {
-                Ok(panic) => std::panic::resume_unwind(panic),
-                // Only `break_off` cancels them.
-                Err(_) => Err(Error::Unreachable.into()),
-            },
-        }
+    /// Starts to send the full blocks. It doesn't wait for them, because `copy` flushes whenever its reader pauses.
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().poll_send(context, MAX_UNDER_WAY).map_err(io::Error::other)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(context)
     }
 }
 

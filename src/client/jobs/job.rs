@@ -737,10 +737,7 @@ impl JobSpec {
 
     async fn source(&self) -> Result<JobSource, JobError> {
         match self.input.clone().ok_or(JobError::NoInput)? {
-            Input::Dataset(name) => {
-                let manifest = self.client.dataset(name).manifest().await?;
-                Ok(JobSource::Dataset(manifest.ok_or(DatasetError::NotFound)?))
-            }
+            Input::Dataset(name) => Ok(JobSource::Dataset(self.client.dataset(name).input().await?)),
             Input::Keys(prefix) => {
                 Ok(JobSource::Keys { prefix, division: self.client.map().await?.division() })
             }

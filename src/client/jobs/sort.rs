@@ -314,7 +314,7 @@ impl SortSpec {
         let dataset = self.client.dataset(self.input.clone());
         let is_meant =
             |manifest: &Manifest| self.rows.as_ref().is_none_or(|rows| rows.dataset == manifest.id);
-        Ok(dataset.manifest().await?.filter(is_meant).ok_or(DatasetError::NotFound)?)
+        Ok(Some(dataset.input().await?).filter(is_meant).ok_or(DatasetError::NotFound)?)
     }
 
     async fn transfer(&self) -> Result<Arc<BlockTransfer>, SortError> {

@@ -181,6 +181,11 @@ pub fn summary_json(summary: &DatasetSummary) -> Value {
     json!(DatasetJson { id: id.to_string(), format: format.name(), records, bytes, blocks })
 }
 
+/// A dataset with its version.
+pub fn dataset_json(version: Version, summary: &DatasetSummary) -> Value {
+    merged(summary_json(summary), version_json(Some(version)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

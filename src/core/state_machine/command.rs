@@ -479,6 +479,17 @@ pub enum Operation {
     },
     /// End the lock delay, if there is one: the holders of earlier generations are gone. Answered by [`Reply::Advanced`].
     EndLockDelay,
+    /// [`SealDataset`](Self::SealDataset) in place of another dataset. Answered by [`Reply::DatasetReplaced`],
+    /// [`Reply::Conflict`] or [`Reply::TooManyDatasets`].
+    ReplaceDataset {
+        /// The name.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// The new dataset.
+        manifest: Manifest,
+        /// The condition.
+        replaces: super::Replaces,
+    },
 }
 
 impl Operation {
@@ -539,7 +550,7 @@ impl Operation {
             Self::Renew { numbers, .. } => {
                 (size_of_val(numbers.as_slice()), unless(numbers.len() > MAX_RENEWED, LimitError::Renewals))
             }
-            Self::SealDataset { manifest, .. } => {
+            Self::SealDataset { manifest, .. } | Self::ReplaceDataset { manifest, .. } => {
                 (size_of_val(manifest.blocks.as_slice()), unless(!manifest.is_sound(), LimitError::Blocks))
             }
             Self::RaiseVersions { above } => {
@@ -798,4 +809,11 @@ pub enum Reply {
     Edited(Edited),
     /// Nothing changed, and no copy of the write will change anything: the partition has been split.
     Split,
+    /// The dataset is published under its name.
+    DatasetReplaced {
+        /// The version at which it was published.
+        version: Version,
+        /// The dataset that had the name before.
+        earlier: Option<DatasetId>,
+    },
 }

@@ -1,7 +1,6 @@
 //! The datasets whose names belong to a partition: only their manifests. The blocks are stored elsewhere.
 //!
-//! A dataset exists from the entry that seals it to the one that removes it, and never changes. Its name can be reused
-//! only after that.
+//! A dataset exists from the entry that seals it to the one that removes or replaces it, and never changes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -31,6 +30,15 @@ pub struct SealedDataset {
     pub summary: DatasetSummary,
     /// Its blocks in order, if the query requested them.
     pub blocks: Option<Vec<BlockInfo>>,
+}
+
+/// What a new dataset may replace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replaces {
+    /// Any dataset of its name, or none.
+    Any,
+    /// The dataset at this version; `None`: the name must be free.
+    Version(Option<Version>),
 }
 
 /// Manifests by name.
@@ -63,6 +71,33 @@ impl Datasets {
         }
         self.restore(name, version, manifest);
         Reply::DatasetSealed { version }
+    }
+
+    pub(super) fn replace(
+        &mut self,
+        name: Vec<u8>,
+        manifest: Manifest,
+        replaces: Replaces,
+        version: Version,
+    ) -> Reply {
+        let found = self.sealed.get(&name);
+        if let Some((version, _)) = found.filter(|(_, known)| known.id == manifest.id) {
+            return Reply::DatasetReplaced { version: *version, earlier: None };
+        }
+        let current = found.map(|(version, _)| *version);
+        if replaces != Replaces::Any && replaces != Replaces::Version(current) {
+            return Reply::Conflict { version: current };
+        }
+        let earlier = found.map(|(_, known)| known.id);
+        let others = self.bytes - found.map_or(0, |(_, known)| cost(&name, known));
+        if (earlier.is_none() && self.sealed.len() >= MAX_DATASETS)
+            || others + cost(&name, &manifest) > MAX_MANIFEST_BYTES
+        {
+            return Reply::TooManyDatasets;
+        }
+        self.bytes = others;
+        self.restore(name, version, manifest);
+        Reply::DatasetReplaced { version, earlier }
     }
 
     /// Removes a dataset; with `id`, only if it has this id.
@@ -166,6 +201,33 @@ mod tests {
     fn manifest(id: u128, blocks: u32) -> Manifest {
         let info = |number| BlockInfo { number, length: 10 + number, records: 2, checksum: u32::MAX };
         Manifest { id: DatasetId(id), format: Format::Csv, blocks: (0..blocks).map(info).collect() }
+    }
+
+    #[test]
+    fn a_dataset_is_replaced_only_under_its_condition_and_only_once() {
+        let mut partition = Partition(StateMachine::default(), 0);
+        let mut replace = |id, replaces| {
+            partition.run(Operation::ReplaceDataset {
+                name: b"a".to_vec(),
+                manifest: manifest(id, 3),
+                replaces,
+            })
+        };
+        let at = |version| Replaces::Version(Some(Version(version)));
+        let replaced = |version, earlier: Option<u128>| Reply::DatasetReplaced {
+            version: Version(version),
+            earlier: earlier.map(DatasetId),
+        };
+        assert_eq!(replace(1, at(1)), Reply::Conflict { version: None });
+        assert_eq!(replace(1, Replaces::Version(None)), replaced(2, None));
+        assert_eq!(replace(2, Replaces::Version(None)), Reply::Conflict { version: Some(Version(2)) });
+        assert_eq!(replace(2, at(2)), replaced(4, Some(1)));
+        // A second attempt must not make its writer give up the blocks.
+        assert_eq!(replace(2, at(2)), replaced(4, None));
+        assert_eq!(replace(3, at(2)), Reply::Conflict { version: Some(Version(4)) });
+        assert_eq!(replace(3, Replaces::Any), replaced(7, Some(2)));
+        assert_eq!(partition.ids("", 9), (vec![3], false));
+        assert_eq!(partition.0.bytes(), cost(b"a", &manifest(3, 3)));
     }
 
     #[test]

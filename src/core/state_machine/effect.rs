@@ -127,7 +127,13 @@ impl Operation {
             | Self::Release { name, .. }
             | Self::SetNote { name, .. } => first(Client, Target::Lock(name)),
             Self::Contend { name, .. } => Effect { level: Level::FIVE, ..first(Client, Target::Lock(name)) },
-            Self::SealDataset { name, .. } => first(Client, Target::Dataset { name, adds: true }),
+            Self::SealDataset { name, manifest } => Effect {
+                level: manifest.format.level(),
+                ..first(Client, Target::Dataset { name, adds: true })
+            },
+            Self::ReplaceDataset { name, .. } => {
+                Effect { level: Level::SEVEN, ..first(Client, Target::Dataset { name, adds: true }) }
+            }
             Self::RemoveDataset { name, .. } => first(Client, Target::Dataset { name, adds: false }),
             Self::Transact { part } => first(Client, Target::Part(part, Step::Whole)),
             Self::Prepare { part, .. } => first(Coordinator, Target::Part(part, Step::Prepare)),

@@ -65,7 +65,7 @@ pub use collection::{Edited, Edits};
 pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
 };
-pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, SealedDataset};
+pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, Replaces, SealedDataset};
 pub use effect::{Effect, KeyWrite, Sender, Step, Target};
 pub use excerpt::Excerpt;
 pub use exhaustive::{Change, Condition, Kind};
@@ -89,7 +89,7 @@ pub use memory::MemoryParts;
 pub use older::Translator;
 pub use query::BYTES_PER_KEY;
 pub use query::{
-    Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
+    Answer, DatabaseSize, Entry, KeyBytes, KeyHead, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
     MAX_TRIED, PageSize, Position, Query, Stamp, Want, Watch,
 };
 pub use registrations::RegisterIf;
@@ -432,6 +432,9 @@ impl StateMachine {
                 self.check_token(&key, token).err().unwrap_or_else(|| self.delete_fenced(&key, token))
             }
             Operation::SealDataset { name, manifest } => self.datasets.seal(name, manifest, version),
+            Operation::ReplaceDataset { name, manifest, replaces } => {
+                self.datasets.replace(name, manifest, replaces, version)
+            }
             Operation::RemoveDataset { name, id } => self.datasets.remove(&name, id),
             Operation::Transact { part } => Reply::Transaction(self.transact(&part, version)),
             Operation::Prepare { id, part } => Reply::Transaction(self.prepare(id, part, version)),
@@ -605,6 +608,11 @@ impl StateMachine {
                 let answer = Answer::Entry(entry);
                 if key.is_plain() { self.with_leases(&key.name, answer, now) } else { answer }
             }
+            Query::Head { key } => Answer::Head(self.keys.get(key).map(|slot| {
+                let lease_ms = key.is_plain().then(|| self.lease_left_ms(&key.name, now)).flatten();
+                let ttl_ms = lease_ms.or(slot.ttl_ms(self.calendar.for_keys(now)));
+                KeyHead { kind: slot.kind, length: slot.value.len() as u64, ttl_ms }
+            })),
             Query::GetMany { keys } => {
                 let mut room = keys.len() * BYTES_PER_KEY;
                 let free = (0..).zip(keys).filter(|(_, key)| !self.key_locks.refuses_read(key));

@@ -207,6 +207,11 @@ pub enum Query {
     LockDelay,
     /// The keys that have changed, for a listing of one moment. Answered by [`Answer::Changed`].
     Changed(Box<ChangesQuery>),
+    /// One key without its value. Answered by [`Answer::Head`].
+    Head {
+        /// The key.
+        key: Key,
+    },
 }
 
 /// The most that a page may have. [`MAX_SCAN_ENTRIES`] and [`MAX_SCAN_BYTES`] apply too.
@@ -237,6 +242,7 @@ impl Query {
         match self {
             Self::Get { key }
             | Self::GetIn { key: Key { name: key, .. } }
+            | Self::Head { key: Key { name: key, .. } }
             | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Try { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
@@ -263,7 +269,7 @@ impl Query {
 
     /// The level that a link needs for the query.
     pub fn level(&self) -> Level {
-        if matches!(self, Self::Changed(_)) { Level::SEVEN } else { Level::FLOOR }
+        if matches!(self, Self::Changed(_) | Self::Head { .. }) { Level::SEVEN } else { Level::FLOOR }
     }
 
     /// Checks that the query is within the limits; call it before sending and before answering.
@@ -274,6 +280,7 @@ impl Query {
         match self {
             Self::Get { key }
             | Self::GetIn { key: Key { name: key, .. } }
+            | Self::Head { key: Key { name: key, .. } }
             | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
             | Self::Dataset { name: key, .. } => check_key(key),
@@ -443,6 +450,31 @@ pub enum Answer {
     },
     /// To [`Query::Changed`].
     Changed(Box<ChangesPage>),
+    /// To [`Query::Head`]; `None` if the key is absent.
+    Head(Option<KeyHead>),
+}
+
+impl Answer {
+    /// The level that a client needs to decode the answer to a query of the floor.
+    pub fn level(&self) -> Level {
+        let with = |level: Level, dataset: &SealedDataset| level.max(dataset.summary.format.level());
+        match self {
+            Self::Dataset(found) => found.iter().fold(Level::FLOOR, with),
+            Self::Datasets { datasets, .. } => datasets.iter().map(|(_, it)| it).fold(Level::FLOOR, with),
+            _ => Level::FLOOR,
+        }
+    }
+}
+
+/// What a key has besides its value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyHead {
+    /// The kind of its value.
+    pub kind: logged::Kind,
+    /// The bytes of its value, if that is a string.
+    pub length: u64,
+    /// Milliseconds until it expires; `None`: never.
+    pub ttl_ms: Option<u64>,
 }
 
 /// How many keys a database has in a partition.

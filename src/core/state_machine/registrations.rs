@@ -187,13 +187,16 @@ impl StateMachine {
         self.lease_ends().take_while(move |(expiry, _)| *expiry <= at).map(|(_, key)| key.clone())
     }
 
+    /// The rest of a key's lease, if it is registered.
+    pub(super) fn lease_left_ms(&self, name: &[u8], now: PartitionTime) -> Option<u64> {
+        self.registrations.by_key.get(&name.into()).map(|lease| lease.expiry.0.saturating_sub(now.0).max(1))
+    }
+
     /// Gives each registered key in an answer the rest of its lease as its time to live, so that no copy of it lives for
     /// ever. `asked` is the key of an [`Answer::Entry`].
     pub(super) fn with_leases(&self, asked: &[u8], mut answer: Answer, now: PartitionTime) -> Answer {
         let show = |name: &[u8], entry: &mut Entry| {
-            if let Some(lease) = self.registrations.by_key.get(&name.into()) {
-                entry.ttl_ms = Some(lease.expiry.0.saturating_sub(now.0).max(1));
-            }
+            entry.ttl_ms = self.lease_left_ms(name, now).or(entry.ttl_ms);
         };
         match &mut answer {
             _ if self.registered() == 0 => {}

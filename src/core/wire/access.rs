@@ -154,6 +154,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
     match query {
         Query::Get { key }
         | Query::GetIn { key: Key { name: key, .. } }
+        | Query::Head { key: Key { name: key, .. } }
         | Query::GetCached { key: Key { name: key, .. }, .. }
         | Query::Try { key: Key { name: key, .. }, .. }
         | Query::Scan { prefix: key, .. }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::batch::dataset::{BlockId, BlockStamp};
 use crate::codec::at_most;
-use crate::id::DatasetId;
+use crate::id::{DatasetId, NodeId};
 use crate::level::Level;
 
 /// Maximum number of blocks in a [`BlockRequest::Held`].
@@ -14,6 +14,8 @@ pub const MAX_ASKED_BLOCKS: usize = 4096;
 pub const MAX_VERIFIED_BLOCKS: usize = 16;
 /// Maximum number of datasets in [`BlockState::given_up`]. A node remembers so many.
 pub const MAX_GIVEN_UP: usize = 1024;
+/// Maximum number of nodes to which one passes a block on.
+const MAX_ONWARD: usize = 16;
 
 /// A request about blocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,13 +70,51 @@ pub enum BlockRequest {
         /// [`BlockState::cursor`] of the last response, if there was one.
         cursor: Option<u64>,
     },
+    /// Store a block, and pass it on. Answered by [`BlockResponse::Passed`].
+    Pass {
+        /// The block.
+        copy: BlockCopy,
+        /// The other nodes that should get it.
+        #[serde(deserialize_with = "at_most::<_, _, MAX_ONWARD>")]
+        onward: Vec<NodeId>,
+        /// How many copies the sender needs, including that of this node. The node waits only briefly for more.
+        needed: u8,
+    },
+    /// The dataset was sealed, and has been replaced: its blocks are needed only by reads that have begun. Answered by
+    /// [`BlockResponse::Noted`].
+    Retire {
+        /// The dataset.
+        dataset: DatasetId,
+    },
+}
+
+/// A block on its way to a node, with the fields of a [`BlockRequest::Put`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the request describes them")]
+pub struct BlockCopy {
+    pub block: BlockId,
+    #[serde(with = "crate::codec::bytes")]
+    pub name: Vec<u8>,
+    pub checksum: u32,
+    #[serde(with = "crate::codec::bytes")]
+    pub bytes: Bytes,
+}
+
+impl From<BlockCopy> for BlockRequest {
+    fn from(BlockCopy { block, name, checksum, bytes }: BlockCopy) -> Self {
+        Self::Put { block, name, checksum, bytes }
+    }
 }
 
 impl BlockRequest {
     pub(super) fn level(&self) -> Level {
         match self {
             Self::Put { .. } | Self::Get { .. } | Self::Held { .. } | Self::GiveUp { .. } => Level::FLOOR,
-            Self::Verify { .. } | Self::Keep { .. } | Self::Poll { .. } => Level::SEVEN,
+            Self::Verify { .. }
+            | Self::Keep { .. }
+            | Self::Poll { .. }
+            | Self::Pass { .. }
+            | Self::Retire { .. } => Level::SEVEN,
         }
     }
 }
@@ -102,6 +142,14 @@ pub enum BlockResponse {
     Verified(#[serde(deserialize_with = "at_most::<_, _, MAX_VERIFIED_BLOCKS>")] Vec<Option<u32>>),
     /// The response to a [`BlockRequest::Poll`].
     State(Box<BlockState>),
+    /// The response to a [`BlockRequest::Pass`].
+    Passed {
+        /// Whether this node has stored the block.
+        is_stored: bool,
+        /// The other nodes that have stored it.
+        #[serde(deserialize_with = "at_most::<_, _, MAX_ONWARD>")]
+        onward: Vec<NodeId>,
+    },
 }
 
 /// What other members need to know about a node's blocks.

@@ -30,7 +30,7 @@ pub use crate::batch::table::{Keying, Tally};
 pub use crate::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
 pub use access::{AccessChange, AccessRequest, AccessResponse};
 pub use blocks::{
-    BlockRefusal, BlockRequest, BlockResponse, BlockState, MAX_ASKED_BLOCKS, MAX_GIVEN_UP,
+    BlockCopy, BlockRefusal, BlockRequest, BlockResponse, BlockState, MAX_ASKED_BLOCKS, MAX_GIVEN_UP,
     MAX_VERIFIED_BLOCKS,
 };
 pub use channels::{

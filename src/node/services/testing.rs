@@ -38,6 +38,9 @@ pub fn net_with_mailboxes() -> Net {
     })
 }
 
+/// A sender and a recipient.
+type Hop = (Option<NodeId>, NodeId);
+
 /// Members 1, 2 and 3, each with its blocks. The partitions of a [`Net`] hold the keys and datasets.
 #[derive(Clone)]
 pub struct Members {
@@ -51,6 +54,12 @@ pub struct Members {
     pub(super) directory: Arc<TempDir>,
     /// The requests about blocks, each with its recipient.
     pub(super) requests: Arc<Mutex<Vec<(NodeId, BlockRequest)>>>,
+    /// The blocks that were sent.
+    pub(super) sent: Arc<Mutex<Vec<Hop>>>,
+    /// A member that has its links, but never responds to a request about blocks.
+    pub(super) hung: Option<NodeId>,
+    /// The level that the members report.
+    pub(super) level: Level,
 }
 
 impl Members {
@@ -73,6 +82,9 @@ impl Members {
             blocks: Arc::new(blocks.collect()),
             away: Arc::default(),
             requests: Arc::default(),
+            sent: Arc::default(),
+            hung: None,
+            level: Facts::default().level,
             directory: Arc::new(directory),
         }
     }
@@ -100,13 +112,20 @@ impl Rpc for Members {
         match request {
             Request::Blocks { swarm, request } => {
                 lock(&self.requests).push((to, request.clone()));
+                if matches!(request, BlockRequest::Put { .. } | BlockRequest::Pass { .. }) {
+                    lock(&self.sent).push((self.me, to));
+                }
+                if self.hung == Some(to) {
+                    tokio::time::sleep(timeout).await;
+                    return Err(RpcError::Lost("no response"));
+                }
                 Ok(self.blocks[&to].ask(swarm, request).await)
             }
             Request::Node(NodeRequest::CountBlocks(request)) => Ok(self.blocks[&to].count(request).await),
             Request::Node(NodeRequest::Describe(_)) => {
                 Ok(Response::Node(NodeResponse::Describe(Description {
                     program: Level::LATEST,
-                    facts: Facts::default(),
+                    facts: Facts { level: self.level, ..Facts::default() },
                     partitions: Vec::new(),
                     hosts: Vec::new(),
                     disk_hangs: false,

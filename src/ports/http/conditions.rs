@@ -1,4 +1,4 @@
-//! `If-Match` and `If-None-Match`, as in RFC 9110, section 13.1. The entity tag of a key is its version.
+//! `If-Match` and `If-None-Match`, as in RFC 9110, section 13.1. The entity tag of a key or a dataset is its version.
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
@@ -39,6 +39,11 @@ impl Conditions {
         self.if_none_match.as_ref().is_none_or(|tags| !tags.contain(version))
     }
 
+    /// Whether both conditions hold.
+    pub(super) fn hold(&self, version: Option<Version>) -> bool {
+        self.if_match(version) && self.if_none_match(version)
+    }
+
     /// Changes a key at a moment at which the conditions hold. `swap` is a compare-and-swap with the expected version.
     pub(super) async fn change<T, F: Future<Output = Result<T, Error>>>(
         &self,
@@ -52,7 +57,7 @@ impl Conditions {
             (None, Some(EntityTags::Any)) => None,
             _ => client.get_any(key).await?.map(|entry| entry.version),
         };
-        while self.if_match(version) && self.if_none_match(version) {
+        while self.hold(version) {
             if client.now() >= until {
                 return Err(Problem::new(
                     StatusCode::SERVICE_UNAVAILABLE,

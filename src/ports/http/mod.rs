@@ -1,4 +1,4 @@
-//! The swarm over HTTP: a live page, health, metrics, keys, transactions, watches and locks.
+//! The swarm over HTTP: a live page, health, metrics, keys, transactions, watches, locks and datasets.
 //!
 //! **Problem.** A browser, a load balancer, a shell script and Prometheus all speak HTTP, and none of them our protocol.
 //!
@@ -26,6 +26,7 @@ mod access;
 mod browser_code;
 mod conditions;
 mod connections;
+mod datasets;
 mod health;
 mod keys;
 mod live;
@@ -34,6 +35,7 @@ mod members;
 mod metrics;
 mod moment;
 mod pages;
+mod range;
 mod refusal;
 mod registrations;
 mod request;
@@ -157,6 +159,8 @@ impl Listener {
             moments: Arc::new(Semaphore::new(moment::BUDGET_BYTES)),
             uploads: UploadBudget::default(),
             deletions: Semaphore::new(MAX_PREFIX_DELETIONS),
+            downloads: Arc::new(Semaphore::new(datasets::MAX_TRANSFERS)),
+            dataset_uploads: Semaphore::new(datasets::MAX_TRANSFERS),
             opened: opened.clone(),
             stop: stop.clone(),
         };
@@ -253,6 +257,9 @@ struct HttpState {
     uploads: UploadBudget,
     /// A permit for each prefix that is being deleted.
     deletions: Semaphore,
+    /// A permit for each dataset that is being read, and for each that is being written.
+    downloads: Arc<Semaphore>,
+    dataset_uploads: Semaphore,
     /// Cancelled when the server begins to answer all requests.
     opened: CancellationToken,
     stop: CancellationToken,

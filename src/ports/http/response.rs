@@ -173,6 +173,11 @@ impl Problem {
         Self::new(StatusCode::REQUEST_TIMEOUT, format!("the body took longer than {} s", limit.as_secs()))
     }
 
+    /// Adds the version that a condition has found.
+    pub(super) fn with_version(self, version: Option<Version>) -> Self {
+        Self { version, ..self }
+    }
+
     pub(super) fn answer(self) -> Answer {
         let error = self.why.as_str();
         let written = self.written;

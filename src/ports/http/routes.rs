@@ -15,7 +15,8 @@ use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, json_answer, whole};
 use super::upload::Upload;
 use super::{
-    HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
+    HttpState, datasets, health, keys, live, locks, members, metrics, pages, registrations, shards,
+    transactions, watch,
 };
 use roundtable_client::Error;
 use roundtable_client::health::{Asked, Checkup, Purpose};
@@ -50,6 +51,8 @@ pub(super) enum Resource {
     Watch,
     Locks,
     Lock(Vec<u8>),
+    Datasets,
+    Dataset(Vec<u8>),
     Shard { pool: Vec<u8>, key: Vec<u8> },
     PoolMetrics(Vec<u8>),
 }
@@ -63,6 +66,7 @@ impl Resource {
             ("/metrics/pools/", Self::PoolMetrics),
             ("/v1/where/", Self::Location),
             ("/v1/locks/", Self::Lock),
+            ("/v1/datasets/", Self::Dataset),
         ];
         for (start, resource) in named {
             if let Some(name) = path.strip_prefix(start).filter(|name| !name.is_empty()) {
@@ -87,6 +91,7 @@ impl Resource {
             "/v1/txn" => Self::Transaction,
             "/v1/watch" => Self::Watch,
             "/v1/locks" => Self::Locks,
+            "/v1/datasets" => Self::Datasets,
             _ => return Ok(None),
         }))
     }
@@ -94,7 +99,7 @@ impl Resource {
     /// The methods that it knows; `HEAD` goes with `GET`.
     pub(super) fn methods(&self) -> &'static [Method] {
         match self {
-            Self::Key(_) => &[Method::GET, Method::PUT, Method::DELETE],
+            Self::Key(_) | Self::Dataset(_) => &[Method::GET, Method::PUT, Method::DELETE],
             Self::Keys => &[Method::GET, Method::DELETE],
             Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
@@ -176,7 +181,8 @@ async fn routed(
         return Err(Problem::new(StatusCode::NOT_FOUND, why));
     };
     // `hyper` sends no body in answer to `HEAD`.
-    let method = if head.method == Method::HEAD { Method::GET } else { head.method };
+    let is_head = head.method == Method::HEAD;
+    let method = if is_head { Method::GET } else { head.method };
     if !resource.methods().contains(&method) {
         let known = resource.methods().iter().map(Method::as_str).collect::<Vec<_>>().join(", ");
         let why = format!("{} knows only {known}", head.uri.path());
@@ -243,6 +249,16 @@ async fn routed(
         }
         Resource::Lock(name) if method == Method::PUT => locks::renew(client, name, parameters).await,
         Resource::Lock(name) => locks::release(client, name, parameters).await,
+        Resource::Datasets => datasets::list(client, parameters).await,
+        Resource::Dataset(name) => {
+            let (dataset, headers) = (&client.dataset(name), &head.headers);
+            // Boxed, so that requests for keys don't pay for the size of these futures.
+            match method {
+                Method::GET => Box::pin(datasets::get(site, dataset, headers, parameters, !is_head)).await,
+                Method::PUT => Box::pin(datasets::put(site, dataset, headers, parameters, body)).await,
+                _ => Box::pin(datasets::delete(dataset, headers, parameters)).await,
+            }
+        }
     }
 }
 
@@ -301,12 +317,14 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 20] = [
+    const PATHS: [&str; 22] = [
         "/",
         "/livez",
         "/metrics",
         "/metrics/pools/{pool}",
         "/readyz",
+        "/v1/datasets",
+        "/v1/datasets/{name}",
         "/v1/kv",
         "/v1/kv/{key}",
         "/v1/locks",

@@ -360,3 +360,15 @@ async fn a_leave_replaces_a_damaged_copy_and_deletes_only_the_own_files() {
     assert_eq!(within("get", get(&client_of(&nodes[1]), "words")).await.unwrap(), data);
     assert!(disks.blocks(0).is_empty() && root.join("photos").exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sort_refuses_a_dataset_of_bytes() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let client = client_of(&node);
+    let mut writer = client.dataset("file").create(Format::Bytes).await.unwrap();
+    writer.write(b"b\na\n").await.unwrap();
+    writer.finish().await.unwrap();
+    let refused = client.sort("file", "sorted", roundtable::Order::default()).run(|_| {}).await.unwrap_err();
+    assert!(refused.to_string().contains("stored as bytes"), "{refused}");
+}

@@ -776,3 +776,80 @@ async fn the_port_of_a_node_that_restores_answers_only_health_checks() {
     });
     assert_eq!(early.body, "restored");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datasets_are_written_and_read_under_conditions_and_in_ranges() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    let send = async |method: &str, headers: &[&str], body: &str| {
+        ask(&server, &format!("{method} /v1/datasets/models/a%20b"), headers, body).await
+    };
+    assert_eq!(send("GET", &[], "").await.status, 404);
+    assert_eq!(send("PUT", &["If-Match: *"], "never").await.status, 412);
+    let first = send("PUT", &["If-None-Match: *"], "first\n").await;
+    assert_eq!((first.status, &first.json()["format"]), (200, &json!("lines")));
+    let old = first.header("etag").unwrap();
+    let file = "0123456789".repeat(250_000);
+    let second = send("PUT", &[&format!("If-Match: {old}")], &file).await;
+    assert_eq!((second.status, &second.json()["format"]), (200, &json!("bytes")));
+    let tag = second.header("etag").unwrap();
+    for (method, condition) in [("PUT", "If-None-Match: *"), ("PUT", &format!("If-Match: {old}"))] {
+        let refused = send(method, &[condition], "late").await;
+        assert_eq!((refused.status, refused.header("etag")), (412, Some(tag)));
+    }
+    let all = send("GET", &[], "").await;
+    assert!(all.body == file && all.header("etag") == Some(tag));
+    let head = send("HEAD", &[], "").await;
+    assert_eq!((head.status, head.header("content-length"), &*head.body), (200, Some("2500000"), ""));
+    assert_eq!(send("GET", &[&format!("If-None-Match: {tag}")], "").await.status, 304);
+
+    let range = "Range: bytes=1048573-1048579";
+    let part = send("GET", &[range, &format!("If-Range: {tag}")], "").await;
+    assert_eq!((part.status, &*part.body), (206, "3456789"));
+    assert_eq!(part.header("content-range"), Some("bytes 1048573-1048579/2500000"));
+    assert!(send("GET", &[range, &format!("If-Range: {old}")], "").await.body == file);
+    assert_eq!(send("GET", &[range, &format!("If-Match: {old}")], "").await.status, 412);
+    assert_eq!(send("GET", &["Range: bytes=2500000-"], "").await.status, 416);
+
+    let listed = ask(&server, "GET /v1/datasets", &[], "").await.json();
+    assert_eq!(
+        (&listed["datasets"][0]["name"], &listed["datasets"][0]["bytes"]),
+        (&json!("models/a b"), &json!(file.len()))
+    );
+    for (rights, reads) in [(Rights::Read("".into()), 200), (Rights::Write("models/".into()), 403)] {
+        let ticket = client_of(&node).issue_ticket(rights, "test").await.unwrap().ticket;
+        let bearer = format!("Authorization: Bearer {ticket}");
+        for (method, status) in [("GET", reads), ("PUT", 403), ("DELETE", 403)] {
+            let answer = bare(&server, &format!("{method} /v1/datasets/models/a%20b"), &[&bearer], "").await;
+            assert_eq!(answer.status, status, "{method}");
+        }
+    }
+    assert_eq!(send("DELETE", &[&format!("If-Match: {old}")], "").await.status, 412);
+    assert_eq!(send("DELETE", &[&format!("If-Match: {tag}")], "").await.json()["existed"], true);
+    assert_eq!(send("DELETE", &[], "").await.json()["existed"], false);
+    assert_eq!((send("PUT", &[], "").await.status, &*send("GET", &[], "").await.body), (200, ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_breaks_off_keeps_the_old_dataset_and_frees_its_room() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1).block_budget(3 << 20)).await;
+    let server = serve(&node).await;
+    assert_eq!(ask(&server, "PUT /v1/datasets/file", &[], "old").await.status, 200);
+    let part = "x".repeat(5 << 19);
+    for framing in [
+        "Content-Length: 9000000\r\n\r\n".to_owned(),
+        format!("Transfer-Encoding: chunked\r\n\r\n{:x}\r\n", part.len()),
+    ] {
+        let mut stream = TcpStream::connect(server.address()).await.unwrap();
+        let head =
+            format!("PUT /v1/datasets/file HTTP/1.1\r\nHost: {}\r\n{}\r\n", server.address(), token(&server));
+        stream.write_all(format!("{head}{framing}{part}").as_bytes()).await.unwrap();
+        stream.shutdown().await.unwrap();
+        drop(within("the server ends it", stream.read_to_end(&mut Vec::new())).await);
+        assert_eq!(ask(&server, "GET /v1/datasets/file", &[], "").await.body, "old");
+    }
+    let fits = async { while ask(&server, "PUT /v1/datasets/file", &[], &part).await.status != 200 {} };
+    within("the room is free again", fits).await;
+}

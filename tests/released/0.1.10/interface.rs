@@ -748,6 +748,7 @@ const _: () = {
         roundtable::datasets::Format::Lines {  } => {  }
         roundtable::datasets::Format::Records {  } => {  }
         roundtable::datasets::Format::Csv {  } => {  }
+        _ => {} // An upgrade step in the changelog of 0.2.0.
     } }
     fn append(this: roundtable::datasets::Format, out: &mut Vec<u8>, content: &[u8]) { <roundtable::datasets::Format>::append(this, out, content) }
     fn encoded_len(this: roundtable::datasets::Format, content: &[u8]) -> usize { <roundtable::datasets::Format>::encoded_len(this, content) }

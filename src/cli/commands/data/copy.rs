@@ -11,16 +11,18 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::connect::Client;
 use crate::machine::signals::{self, interruptible};
 use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::copying;
 use crate::output::render::visible;
 pub(crate) use roundtable_client::report::json::summary_json;
+use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
 use roundtable_client::{DatasetError, DatasetWriter, Error, Outcome};
 use roundtable_core::batch::dataset::{CutError, DatasetSummary, Format, RecordError};
 use roundtable_core::batch::table::Restorer;
+use roundtable_core::id::Version;
 use roundtable_core::text::Encoder;
 use roundtable_core::wire::BlockRefusal;
 
@@ -33,18 +35,16 @@ pub(crate) struct Input {
     length: Option<u64>,
 }
 
-/// Writes an input to a new dataset. An interrupt leaves no dataset.
+/// Writes an input to a dataset. An interrupt publishes nothing.
 pub(crate) async fn upload(
-    client: &Client,
+    mut writer: DatasetWriter,
     input: Input,
-    name: &[u8],
-    records: Format,
-) -> Result<DatasetSummary, Failure> {
-    let mut writer = client.dataset(name).create(records).await?;
+) -> Result<(Version, DatasetSummary), Failure> {
     let bar = copying(input.length);
     let copied = interruptible(copy_in(input.reader, &mut writer, &bar)).await.flatten();
     bar.finish_and_clear();
-    Ok(seal(writer, copied).await?.1)
+    let ((), writer) = unless_failed(writer, copied).await?;
+    Ok(writer.publish(|_| false).await?)
 }
 
 /// Commits a dataset, unless the work of writing it has failed, or a signal has come.
@@ -52,8 +52,16 @@ pub(super) async fn seal<T>(
     writer: DatasetWriter,
     work: Result<T, Failure>,
 ) -> Result<(T, DatasetSummary), Failure> {
+    let (done, writer) = unless_failed(writer, work).await?;
+    Ok((done, writer.finish().await?))
+}
+
+async fn unless_failed<T>(
+    writer: DatasetWriter,
+    work: Result<T, Failure>,
+) -> Result<(T, DatasetWriter), Failure> {
     match signals::check().and(work) {
-        Ok(done) => Ok((done, writer.finish().await?)),
+        Ok(done) => Ok((done, writer)),
         Err(failure) => {
             writer.abort().await;
             Err(failure)
@@ -189,6 +197,16 @@ async fn copy_out(
     Ok(summary)
 }
 
+/// The size of a dataset, with its records if it has any.
+pub(super) fn size_text(summary: &DatasetSummary) -> String {
+    let bytes = units::bytes(summary.bytes);
+    if summary.format == Format::Bytes {
+        bytes
+    } else {
+        format!("{}, {bytes}", counted(summary.records, "record"))
+    }
+}
+
 /// A dataset as JSON, with the duration of the copy.
 pub(crate) fn timed_json(summary: &DatasetSummary, took: Duration) -> Value {
     let mut json = summary_json(summary);
@@ -206,8 +224,13 @@ impl From<DatasetError> for Failure {
                 );
             }
             DatasetError::Store(error) => return Error::clone(error).into(),
-            DatasetError::Exists => {
-                (Code::Conflict, "not written; a dataset never changes: remove it or choose another name")
+            DatasetError::Exists => (
+                Code::Conflict,
+                "not written; remove it, choose another name, or use `dataset put --replace`",
+            ),
+            DatasetError::Conflict { .. } => (Code::Conflict, "not written"),
+            DatasetError::NoRecords => {
+                (Code::Failed, "nothing was done, because sorts and jobs work on records")
             }
             DatasetError::NotFound => (Code::NotFound, "`roundtable dataset list` shows all datasets"),
             DatasetError::NotKept { reason: Some(BlockRefusal::Full { .. }), .. } => (
@@ -218,7 +241,7 @@ impl From<DatasetError> for Failure {
                 Code::NoQuorum,
                 "not written; a block was lost while the dataset was being written, so write it again",
             ),
-            DatasetError::Removed => {
+            DatasetError::Removed | DatasetError::Replaced => {
                 (Code::NotFound, "what was written before that is correct, but incomplete")
             }
             DatasetError::NotKept { .. } => {
@@ -230,9 +253,9 @@ impl From<DatasetError> for Failure {
             ),
             DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
                 Code::Failed,
-                "there is no dataset; in a table, a quote at the beginning of a cell must be closed",
+                "not written; `dataset put --as bytes` stores any file; in a table, a quote at the beginning of a cell must be closed",
             ),
-            _ => (Code::Failed, "there is no dataset"),
+            _ => (Code::Failed, "not written"),
         };
         let mut failure = Self::new(code, format!("{error}: {advice}"));
         failure.is_of_blocks =

@@ -138,6 +138,9 @@ impl Input {
             }
         }
         match (dataset, file) {
+            (Some((_, DatasetSummary { format: Format::Bytes, .. })), _) => {
+                Err(DatasetError::NoRecords.into())
+            }
             (Some((name, DatasetSummary { format, bytes, .. })), _) => {
                 Ok(Self { location: Location::Dataset(name), stored: Some(format), bytes: Some(bytes) })
             }

@@ -26,7 +26,7 @@ pub use input::CommandInput;
 pub use journal::Journal;
 
 use super::{JobError, JobProgress, JobSummary, coordinator};
-use crate::blocks::{BlockTransfer, DatasetError, Placement};
+use crate::blocks::{BlockTransfer, Placement};
 use crate::handle::Client;
 use dispatch::Dispatch;
 use roundtable_core::batch::compute::Limits;
@@ -71,7 +71,7 @@ impl CommandJob {
     /// # Errors
     /// If there is no such dataset, or its manifest can't be read.
     pub async fn dataset(&self, name: &[u8]) -> Result<CommandInput, JobError> {
-        let manifest = self.client.dataset(name).manifest().await?.ok_or(DatasetError::NotFound)?;
+        let manifest = self.client.dataset(name).input().await?;
         Ok(CommandInput::of_dataset(Arc::clone(&self.transfer), manifest))
     }
 

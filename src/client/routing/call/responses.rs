@@ -155,9 +155,10 @@ impl Call<'_> {
             Refusal::Unfinished if matches!(&self.action, Action::Read { query, .. } if query.level() > Level::FLOOR) => {
                 NextStep::Fail(Error::Unfinished)
             }
-            // The partition is about to be raised to the floor.
+            // The partition is about to be raised to the level of its swarm.
             Refusal::Unfinished => {
-                self.retries.last_error = Error::below_floor();
+                let is_newer = matches!(&self.action, Action::Write(it) if it.level() > Level::FLOOR);
+                self.retries.last_error = if is_newer { Error::Unfinished } else { Error::below_floor() };
                 self.outage.clear();
                 NextStep::BackOff
             }

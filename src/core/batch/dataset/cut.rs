@@ -30,9 +30,11 @@ pub struct CutError {
 #[derive(Debug)]
 pub struct Cutter {
     format: Format,
+    /// Whether a record that is too long changes the format to [`Format::Bytes`].
+    falls_back: bool,
     buffer: Vec<u8>,
     /// The end of the last complete record in `buffer`.
-    // Invariant: whole <= MAX_BLOCK_BYTES, and `records` records end there.
+    // Invariant: whole <= MAX_BLOCK_BYTES, and `records` records end there. Bytes have no records.
     whole: usize,
     records: u32,
     /// How far the end of the next record was searched for.
@@ -44,7 +46,18 @@ pub struct Cutter {
 impl Cutter {
     /// A cutter for a new stream.
     pub fn new(format: Format) -> Self {
-        Self { format, buffer: Vec::new(), whole: 0, records: 0, search: Search::default(), before: 0 }
+        let search = Search::default();
+        Self { format, falls_back: false, buffer: Vec::new(), whole: 0, records: 0, search, before: 0 }
+    }
+
+    /// From now on, a record that is too long is no error: the stream becomes [`Format::Bytes`].
+    pub fn fall_back_to_bytes(&mut self) {
+        self.falls_back = true;
+    }
+
+    /// The format of the stream so far.
+    pub fn format(&self) -> Format {
+        self.format
     }
 
     /// Adds bytes to the stream, and full blocks to `full`.
@@ -57,6 +70,21 @@ impl Cutter {
 
     fn push_piece(&mut self, bytes: &[u8], full: &mut Vec<Block>) -> Result<(), CutError> {
         self.buffer.extend_from_slice(bytes);
+        if self.format != Format::Bytes {
+            match self.cut_records(full) {
+                Err(_) if self.falls_back => (self.format, self.records) = (Format::Bytes, 0),
+                result => return result,
+            }
+        }
+        while self.buffer.len() > MAX_BLOCK_BYTES {
+            self.whole = MAX_BLOCK_BYTES;
+            full.push(self.cut());
+        }
+        self.whole = self.buffer.len();
+        Ok(())
+    }
+
+    fn cut_records(&mut self, full: &mut Vec<Block>) -> Result<(), CutError> {
         loop {
             let found = self.format.end(&self.buffer[self.whole..], &mut self.search);
             let length = match found.map_err(|error| self.error(error))? {
@@ -139,6 +167,23 @@ mod tests {
 
     fn whole(blocks: &[Block]) -> Vec<u8> {
         blocks.iter().flat_map(|block| block.bytes.clone()).collect()
+    }
+
+    #[test]
+    fn only_a_line_that_is_too_long_turns_a_stream_into_bytes() {
+        for (zeros, format) in
+            [(MAX_BLOCK_BYTES - 1, Format::Lines), (MAX_BLOCK_BYTES, Format::Bytes), (3 << 20, Format::Bytes)]
+        {
+            let stream = [b"line\n".repeat(1000), vec![0; zeros], b"\nend".to_vec()].concat();
+            let (mut cutter, mut blocks) = (Cutter::new(Format::Lines), Vec::new());
+            cutter.fall_back_to_bytes();
+            cutter.push(&stream, &mut blocks).unwrap();
+            assert_eq!(cutter.format(), format);
+            cutter.finish(&mut blocks).unwrap();
+            assert!(whole(&blocks) == stream && blocks.iter().all(|it| it.bytes.len() <= MAX_BLOCK_BYTES));
+            assert_eq!(cut(Format::Lines, &[&stream]).is_ok(), format == Format::Lines);
+            assert_eq!(cut(Format::Bytes, &[&stream]).unwrap().len(), stream.len().div_ceil(MAX_BLOCK_BYTES));
+        }
     }
 
     proptest! {

@@ -7,12 +7,14 @@ use memchr::{memchr, memchr2};
 use serde::{Deserialize, Serialize};
 
 use super::MAX_RECORD_BYTES;
+use crate::level::Level;
 
 /// Bytes of a record's length in [`Format::Records`].
 const LENGTH_BYTES: usize = 4;
 
 /// How records are separated. The data is stored byte for byte: the format only says where it may be cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Format {
     /// Each record ends with a line end (`\n`); the last one may lack it.
     #[default]
@@ -22,6 +24,8 @@ pub enum Format {
     /// Like lines, but a line end in a quoted cell does not end a record (RFC 4180). A cell begins after a comma, a
     /// semicolon, a tab or a bar; a quote in the middle of a cell is text. A header line is a record like any other.
     Csv,
+    /// Any bytes, which may be cut anywhere. There are no records, so sorts and jobs refuse such a dataset.
+    Bytes,
 }
 
 impl Format {
@@ -61,6 +65,7 @@ impl Format {
                 }
                 None => None,
             },
+            Self::Bytes => None,
         };
         match end {
             Some(_) => *searched = Search::default(),
@@ -74,6 +79,7 @@ impl Format {
         match self {
             Self::Lines | Self::Csv => record.strip_suffix(b"\n").unwrap_or(record),
             Self::Records => &record[LENGTH_BYTES.min(record.len())..],
+            Self::Bytes => record,
         }
     }
 
@@ -89,6 +95,7 @@ impl Format {
                 out.extend_from_slice(&length.to_le_bytes());
                 out.extend_from_slice(content);
             }
+            Self::Bytes => out.extend_from_slice(content),
         }
     }
 
@@ -97,10 +104,11 @@ impl Format {
         match self {
             Self::Lines | Self::Csv => content.len() + 1,
             Self::Records => content.len() + LENGTH_BYTES,
+            Self::Bytes => content.len(),
         }
     }
 
-    /// The records of a block, without their terminators.
+    /// The records of a block, without their terminators. A block of [`Format::Bytes`] comes as one piece.
     pub fn records(self, block: &[u8]) -> Records<'_> {
         Records { format: self, rest: block, any_quote_opens: false }
     }
@@ -119,7 +127,13 @@ impl Format {
             Self::Lines => "lines",
             Self::Records => "records",
             Self::Csv => "csv",
+            Self::Bytes => "bytes",
         }
+    }
+
+    /// The level that knows the format.
+    pub(crate) fn level(self) -> Level {
+        if self == Self::Bytes { Level::SEVEN } else { Level::ONE }
     }
 }
 
@@ -133,10 +147,10 @@ impl FromStr for Format {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        [Self::Lines, Self::Records, Self::Csv]
+        [Self::Lines, Self::Records, Self::Csv, Self::Bytes]
             .into_iter()
             .find(|format| format.name() == text)
-            .ok_or_else(|| format!("`{text}` is not a format: write lines, records or csv"))
+            .ok_or_else(|| format!("`{text}` is not a format: write lines, records, csv or bytes"))
     }
 }
 

@@ -2,11 +2,11 @@
 //!
 //! **Problem.** The data to sort or count is larger than any value, and larger than the memory of one node.
 //!
-//! **Method.** Data is cut into blocks of at most [`MAX_BLOCK_BYTES`], each with whole records ([`Format`],
-//! [`Cutter`]). Blocks are files on the nodes, placed by the same ring as keys ([`BlockId::key`]); they do not go
+//! **Method.** Data is cut into blocks of at most [`MAX_BLOCK_BYTES`], each with whole records if it has any
+//! ([`Format`], [`Cutter`]). Blocks are files on the nodes, placed by the same ring as keys ([`BlockId::key`]); they do not go
 //! through Raft. The [`Manifest`] does: it lists the blocks with their lengths and checksums. It is *sealed* under the
 //! dataset's name once a majority of the replicas of each block have stored it. After that, nothing in the dataset
-//! changes. So a block needs no version: any copy that matches the checksum is valid.
+//! changes, and a replacement has another id. So a block needs no version: any copy that matches the checksum is valid.
 
 mod cut;
 mod format;

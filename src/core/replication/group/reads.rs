@@ -154,8 +154,8 @@ impl WaitingRequests {
 impl Group {
     /// Reads a key under the leader lease, if that changes nothing in the group. Most reads end here, and need no pass.
     pub(in crate::replication) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<Answer> {
-        let is_plain =
-            matches!(query, Query::Get { .. } | Query::GetIn { .. }) && !self.machine.shows_time(query);
+        let is_plain = matches!(query, Query::Get { .. } | Query::GetIn { .. } | Query::Head { .. })
+            && !self.machine.shows_time(query);
         if is_plain && self.may_answer(cx) { self.machine.read(query, self.machine.time()) } else { None }
     }
 

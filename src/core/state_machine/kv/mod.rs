@@ -110,8 +110,11 @@ impl<'a> KeySlot<'a> {
                 (value, (!is_whole).then_some(large.len() as u64))
             }
         };
-        let ttl_ms = self.expiry.map(|expiry| expiry.0.saturating_sub(now.0));
-        AnyEntry { kind: self.kind, value, length, version: self.version, ttl_ms }.into()
+        AnyEntry { kind: self.kind, value, length, version: self.version, ttl_ms: self.ttl_ms(now) }.into()
+    }
+
+    pub(super) fn ttl_ms(&self, now: PartitionTime) -> Option<u64> {
+        self.expiry.map(|expiry| expiry.0.saturating_sub(now.0))
     }
 }
 

@@ -25,7 +25,10 @@ impl StateMachine {
         let will_change = |key: &Key| self.key_locks.committed().any(|part| part.will_change(key));
         match query {
             Query::Get { key } => will_change(&key[..].into()),
-            Query::GetIn { key } | Query::GetCached { key, .. } | Query::Try { key, .. } => will_change(key),
+            Query::GetIn { key }
+            | Query::Head { key }
+            | Query::GetCached { key, .. }
+            | Query::Try { key, .. } => will_change(key),
             Query::Stamps { keys } | Query::GetMany { keys } => keys.iter().any(will_change),
             Query::Scan { .. }
             | Query::List { .. }
@@ -61,7 +64,10 @@ impl StateMachine {
         match query {
             query if self.hides(query) => None,
             Query::Get { key } if self.key_locks.refuses_read(&key[..].into()) => None,
-            Query::GetIn { key } | Query::GetCached { key, .. } | Query::Try { key, .. }
+            Query::GetIn { key }
+            | Query::Head { key }
+            | Query::GetCached { key, .. }
+            | Query::Try { key, .. }
                 if self.key_locks.refuses_read(key) =>
             {
                 None

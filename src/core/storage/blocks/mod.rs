@@ -2,7 +2,7 @@
 //!
 //! **Guarantee.** [`BlockStore::get`] returns exactly what [`BlockStore::put`] was given, or fails. With
 //! [`BlockLocation::Kept`], a block is on disk when `put` returns, unless it belongs to a scratch dataset. The store never
-//! deletes a block by itself: after a failed read, the block only stops counting as held, until a read succeeds or the
+//! deletes a block by itself, except a [spare](BlockStore::set_spare) one. After a failed read, the block only stops counting as held, until a read succeeds or the
 //! block is stored again.
 //!
 //! **Method.** The file `<swarm>/<dataset>/<number>` is written under a temporary name and renamed when complete. A lock
@@ -65,6 +65,8 @@ struct State {
     reserved: u64,
     /// The number of blocks that are being written.
     writing: usize,
+    /// The datasets to delete if there is no room, in this order.
+    spare: Arc<[DatasetId]>,
 }
 
 /// Whether a store can use its directory.
@@ -116,6 +118,7 @@ impl From<io::Error> for BlockError {
 impl State {
     fn reset(&mut self, access: BlockAccess) -> Option<Arc<SwarmBlocks>> {
         self.access = access;
+        self.spare = Arc::default();
         self.index = BlockIndex::new(rand::random());
         self.directory.take()
     }
@@ -131,6 +134,7 @@ impl BlockStore {
             index: BlockIndex::new(rand::random()),
             reserved: 0,
             writing: 0,
+            spare: Arc::default(),
         };
         Self {
             location,
@@ -276,6 +280,31 @@ impl BlockStore {
         if bytes.len() > MAX_BLOCK_BYTES || header.checksum != checksum {
             return Err(BlockError::Mismatch);
         }
+        self.making_room(|| self.write(block, name, header, bytes))
+    }
+
+    /// Names the datasets that no longer exist, and whose blocks stay only while there is room. The first goes first.
+    pub fn set_spare(&self, datasets: &[DatasetId]) {
+        let mut state = self.state();
+        if *state.spare != *datasets {
+            state.spare = datasets.into();
+        }
+    }
+
+    /// Repeats work that finds no room, after deleting one spare dataset each time.
+    fn making_room(&self, work: impl Fn() -> Result<(), BlockError>) -> Result<(), BlockError> {
+        // Taken first, because another thread may delete one of them after the work has failed.
+        let spare = Arc::clone(&self.state().spare);
+        for &id in &*spare {
+            match work() {
+                Err(BlockError::Full) => self.remove_dataset(id, |index| index.remove_dataset(id)),
+                result => return result,
+            }
+        }
+        work()
+    }
+
+    fn write(&self, block: BlockId, name: &[u8], header: Header, bytes: &[u8]) -> Result<(), BlockError> {
         let directory = self.directory_for_writing()?;
         let _shared = self.shared();
         let (has_name, has_flaw) = {
@@ -316,10 +345,12 @@ impl BlockStore {
     /// # Errors
     /// As [`put`](Self::put) would fail.
     pub fn probe(&self, length: u32) -> Result<(), BlockError> {
-        if !self.has_room(&self.state(), length.into()) {
-            return Err(BlockError::Full);
-        }
-        Ok(self.directory_for_writing()?.probe(length)?)
+        self.making_room(|| {
+            if !self.has_room(&self.state(), length.into()) {
+                return Err(BlockError::Full);
+            }
+            Ok(self.directory_for_writing()?.probe(length)?)
+        })
     }
 
     /// The checksum and the bytes of a block. It tries the file even if the last read has failed.
@@ -401,12 +432,15 @@ impl BlockStore {
 
     /// Reserves part of the limit for other files of the node. `false`: too little is left.
     pub fn reserve(&self, bytes: u64) -> bool {
-        let mut state = self.state();
-        let fits = self.has_room(&state, bytes);
-        if fits {
+        let reserve = || {
+            let mut state = self.state();
+            if !self.has_room(&state, bytes) {
+                return Err(BlockError::Full);
+            }
             state.reserved += bytes;
-        }
-        fits
+            Ok(())
+        };
+        self.making_room(reserve).is_ok()
     }
 
     /// Releases [reserved](Self::reserve) bytes.

@@ -1,11 +1,12 @@
 //! A member's blocks of datasets. `client/blocks` explains the method.
 //!
-//! `service` answers requests for blocks, and `repair` copies them to where they belong and counts their copies. `upkeep`
-//! watches their directory, `scrub` reads idle blocks to find damage in time, and `audit` finds the datasets that have
+//! `service` answers requests for blocks, and `onward` passes new ones on. `repair` copies them to where they belong and
+//! counts their copies. `upkeep` watches their directory, `scrub` reads idle blocks to find damage in time, and `audit` finds the datasets that have
 //! lost blocks.
 
 mod audit;
 mod given_up;
+mod onward;
 mod repair;
 mod scrub;
 mod service;
@@ -34,6 +35,7 @@ pub(super) async fn tend(me: NodeId, client: Client, blocks: Arc<Blocks>, stop: 
             boxed(upkeep::run(Arc::clone(&blocks))),
             boxed(Repair::new(me, client.clone(), Arc::clone(&blocks)).run()),
             boxed(audit::run(me, client.clone(), Arc::clone(&blocks))),
+            boxed(blocks.onward.run(&client)),
             boxed(remove_abandoned(&client, me)),
         )
     };

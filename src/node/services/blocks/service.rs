@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::given_up::GivenUp;
+use super::onward::Onward;
 use crate::protocol::{Handover, StoredBlocks, StrandedBlocks};
+use roundtable_client::blocks::{BLOCK_LIMIT, LAGGARD_GRACE};
 use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
@@ -21,7 +23,7 @@ use roundtable_core::storage::{BlockAccess, BlockError, BlockStore, SwarmBlocks}
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    BlockCount, BlockRefusal, BlockRequest, BlockResponse, BlockState, CountBlocks, DatasetTally,
+    BlockCopy, BlockCount, BlockRefusal, BlockRequest, BlockResponse, BlockState, CountBlocks, DatasetTally,
     MAX_ASKED_BLOCKS, NodeResponse, Refusal, Response,
 };
 use tracing::warn;
@@ -30,7 +32,7 @@ use tracing::warn;
 const MAX_REQUESTS: usize = 64;
 /// Most encoded bytes of the requests about blocks that a node serves in parallel.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
-/// For how long after a dataset was given up a block that finds no room waits for that dataset's deletion.
+/// For how long after a dataset was given up or replaced a block that finds no room waits for that dataset's deletion.
 const DELETION_TIME: Duration = Duration::from_secs(10);
 
 /// The blocks that a node stores, and the service that answers requests for them.
@@ -40,6 +42,7 @@ pub(crate) struct Blocks {
     requests: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     tasks: TaskTracker,
+    pub(super) onward: Onward,
     shared: Mutex<Shared>,
     started: Instant,
     /// Wakes the task of repair.
@@ -55,6 +58,9 @@ struct Shared {
     handover: Option<Handover>,
     braked: Option<Arc<BTreeSet<NodeId>>>,
     given_up: GivenUp,
+    /// The datasets with blocks here that were replaced since repair last looked, and when the last one was.
+    retired: BTreeSet<DatasetId>,
+    retired_at: Option<Timestamp>,
     /// The length of the last block that the disk or the limit has refused, and why; until such a block fits.
     refused: Option<(u32, BlockRefusal)>,
     /// `None`: repair has not looked at the blocks yet.
@@ -76,6 +82,8 @@ impl Blocks {
             handover: None,
             braked: None,
             given_up: GivenUp::new(rand::random()),
+            retired: BTreeSet::new(),
+            retired_at: None,
             refused: None,
             stranded: None,
             tally: DatasetTally::default(),
@@ -86,6 +94,7 @@ impl Blocks {
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             bytes: Arc::new(Semaphore::new(MAX_REQUEST_BYTES)),
             tasks: TaskTracker::new(),
+            onward: Onward::new(),
             shared: Mutex::new(shared),
             started: Instant::now(),
             changed: Notify::new(),
@@ -172,6 +181,10 @@ impl Blocks {
         let (notices, next) = lock(&self.shared).given_up.since(*cursor, self.now());
         *cursor = Some(next);
         notices
+    }
+
+    pub(super) fn take_retired(&self) -> BTreeSet<DatasetId> {
+        std::mem::take(&mut lock(&self.shared).retired)
     }
 
     fn now(&self) -> Timestamp {
@@ -274,8 +287,19 @@ impl Blocks {
         }
         let response = match request {
             BlockRequest::Put { block, name, checksum, bytes } => {
-                let put = move |blocks: &Self| blocks.put(block, &name, checksum, &bytes);
-                self.put_after_deletions(put, permit).await
+                self.put_after_deletions(BlockCopy { block, name, checksum, bytes }, permit).await
+            }
+            BlockRequest::Pass { copy, onward, needed } => {
+                self.pass(copy, onward, needed.into(), permit).await
+            }
+            BlockRequest::Retire { dataset } => {
+                if self.store.with_index(|index| index.datasets().contains_key(&dataset)) {
+                    let mut shared = lock(&self.shared);
+                    shared.retired.insert(dataset);
+                    shared.retired_at = Some(self.now());
+                    self.note_change();
+                }
+                Some(BlockResponse::Noted)
             }
             BlockRequest::Get { block } => {
                 let get = move |blocks: &Self| match blocks.get(block) {
@@ -323,15 +347,34 @@ impl Blocks {
         spawn_blocking(move || (work(&blocks), permit)).await.ok()
     }
 
-    /// Runs a put. If it finds no room just after a deletion, runs it again once repair has freed those blocks.
-    async fn put_after_deletions(
+    /// Stores a block, and meanwhile passes it on.
+    async fn pass(
         self: &Arc<Self>,
-        put: impl Fn(&Self) -> BlockResponse + Clone + Send + 'static,
+        copy: BlockCopy,
+        onward: Vec<NodeId>,
+        needed: usize,
         permit: OwnedSemaphorePermit,
     ) -> Option<BlockResponse> {
+        let passed = self.onward.begin(copy.clone(), onward, needed.saturating_sub(1));
+        let is_stored = self.put_after_deletions(copy, permit).await? == BlockResponse::Stored;
+        let limit = if needed > usize::from(is_stored) { BLOCK_LIMIT } else { LAGGARD_GRACE };
+        let onward = tokio::time::timeout(limit, passed).await.ok().and_then(Result::ok).unwrap_or_default();
+        Some(BlockResponse::Passed { is_stored, onward })
+    }
+
+    /// Stores a block. If it finds no room just after a deletion or a replacement, tries again once repair knows of that.
+    async fn put_after_deletions(
+        self: &Arc<Self>,
+        BlockCopy { block, name, checksum, bytes }: BlockCopy,
+        permit: OwnedSemaphorePermit,
+    ) -> Option<BlockResponse> {
+        let put = move |blocks: &Self| blocks.put(block, &name, checksum, &bytes);
         let (response, permit) = self.on_thread(put.clone(), permit).await?;
-        let follows_deletion =
-            lock(&self.shared).given_up.age(self.now()).is_some_and(|age| age < DELETION_TIME);
+        let follows_deletion = {
+            let (shared, now) = (lock(&self.shared), self.now());
+            let ages = [shared.given_up.age(now), shared.retired_at.map(|at| now.since(at))];
+            ages.into_iter().flatten().any(|age| age < DELETION_TIME)
+        };
         if !follows_deletion || !matches!(response, BlockResponse::Refused(BlockRefusal::Full { .. })) {
             return Some(response);
         }

@@ -44,10 +44,29 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
         self.body.is_end_stream()
     }
 
+    /// The length of the body. One in chunks doesn't say it.
+    pub(super) fn announced(&self) -> Option<u64> {
+        self.body.size_hint().exact()
+    }
+
+    /// The next bytes of a body that is streamed, and so needs no room. Only each pause has a limit.
+    pub(super) async fn next_piece(&mut self) -> Result<Option<Bytes>, Problem> {
+        self.next(Instant::now() + BODY_TIMEOUT).await
+    }
+
+    /// Fails if the client has given up a request that had to wait.
+    pub(super) async fn check_client(&mut self) -> Result<(), Problem> {
+        if self.client.has_closed().await {
+            return Err(Problem::bad_request(
+                "the client closed the connection while its body waited to be read",
+            ));
+        }
+        Ok(())
+    }
+
     /// Reads a body of at most `limit` bytes.
     pub(super) async fn read(&mut self, limit: usize) -> Result<Vec<u8>, Problem> {
-        // A body in chunks doesn't say its length.
-        let announced = self.body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+        let announced = self.announced().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
         let most = announced.unwrap_or(limit);
         let mut bytes = Vec::new();
         let mut length = 0;
@@ -69,10 +88,8 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
             }
             bytes.extend_from_slice(&data);
         }
-        if self.room.as_ref().is_some_and(Room::has_waited) && self.client.has_closed().await {
-            return Err(Problem::bad_request(
-                "the client closed the connection while its body waited to be read",
-            ));
+        if self.room.as_ref().is_some_and(Room::has_waited) {
+            self.check_client().await?;
         }
         Ok(bytes)
     }

@@ -135,12 +135,10 @@ fn ttl(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
     let since = if arguments.command.ends_with("time") { arguments.now_ms() } else { 0 };
     let in_ms = arguments.command.starts_with('p');
-    Ok(Plan::read(key, move |slot| {
-        if !slot.exists() {
-            return Ok(Reply::Integer(-2));
-        }
-        let Some(left) = slot.ttl_ms() else { return Ok(Reply::Integer(-1)) };
+    Ok(Plan::Update(Update::head(key, move |head| {
+        let Some(head) = head else { return Reply::Integer(-2) };
+        let Some(left) = head.ttl_ms else { return Reply::Integer(-1) };
         let ms = left.saturating_add(since);
-        Ok(Reply::count(if in_ms { ms } else { ms.saturating_add(500) / 1000 }))
-    }))
+        Reply::count(if in_ms { ms } else { ms.saturating_add(500) / 1000 })
+    })))
 }

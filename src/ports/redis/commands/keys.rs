@@ -50,7 +50,9 @@ fn count(arguments: Arguments) -> Planned {
 }
 
 fn kind(mut arguments: Arguments) -> Planned {
-    Ok(Plan::read(arguments.key(), |slot| Ok(Reply::Status(slot.kind().map_or("none", Kind::name)))))
+    Ok(Plan::Update(Update::head(arguments.key(), |head| {
+        Reply::Status(head.map_or("none", |it| it.kind.name()))
+    })))
 }
 
 /// `RENAME` and `RENAMENX`.

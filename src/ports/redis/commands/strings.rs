@@ -6,6 +6,7 @@ use super::expiry::{Life, life};
 use super::{ALL_KEYS, Arguments, Command, ONE_KEY, Planned, read, write};
 use crate::redis::plan::{Plan, Slot, Update};
 use crate::redis::reply::Reply;
+use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Key, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -206,7 +207,10 @@ fn write_at(slot: &mut Slot, offset: Option<usize>, part: &[u8]) -> Result<Reply
 }
 
 fn length(key: Key) -> Plan {
-    Plan::read(key, |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len))))
+    Plan::Update(Update::head(key, |head| match head {
+        Some(head) if head.kind != Kind::String => Reply::wrong_type(),
+        head => Reply::count(head.map_or(0, |head| head.length)),
+    }))
 }
 
 fn range(mut arguments: Arguments) -> Planned {

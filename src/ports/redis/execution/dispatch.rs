@@ -110,6 +110,10 @@ impl PipelineStore<'_> {
             && let Some(exists) = Box::pin(self.exists(key)).await?
         {
             Some(Reply::count(exists))
+        } else if let Some(of_head) = &update.of_head
+            && let Some(reply) = Box::pin(self.reply_from_head(key, &**of_head)).await?
+        {
+            Some(reply)
         } else if update.only_reads {
             match self.read_one(key, update.is_get).await? {
                 Some(AnyEntry { value, kind: Kind::String, .. }) if update.is_get => Some(Reply::Bulk(value)),

@@ -1,13 +1,13 @@
-//! Answers `EXISTS` without fetching values.
+//! Answers `EXISTS`, `TTL`, `TYPE` and `STRLEN` without fetching values.
 //!
 //! A key whose time to live is over must be deleted before a client hears that it is absent: the next leader's clock may
 //! be behind, and show it again. An ordinary read does that, so each way here ends in one if a key may be due.
 
 use super::store::PipelineStore;
-use crate::redis::plan::{CommandOutput, RedisTransaction, Update};
+use crate::redis::plan::{CommandOutput, OnHead, RedisTransaction, Update};
 use crate::redis::reply::Reply;
 use roundtable_client::Error;
-use roundtable_core::state_machine::{Edits, Key, Stamp};
+use roundtable_core::state_machine::{Answer, Edits, Key, Query, Stamp};
 
 /// How often the stamps of several keys may differ from those before, until the keys are read in a transaction.
 const MAX_CHANGES: usize = 2;
@@ -30,6 +30,15 @@ impl PipelineStore<'_> {
         let tried =
             self.client()?.try_edits(key.clone(), None, Edits::default(), vec![Edits::default()]).await;
         Ok(Self::unless_refused(tried)?.and_then(|tried| Some(tried.first()?.exists)))
+    }
+
+    /// The reply of a command that doesn't need the key's value. `None`: the key must be read.
+    pub(super) async fn reply_from_head(&self, key: &Key, reply: &OnHead) -> Result<Option<Reply>, Error> {
+        match self.client()?.read(Query::Head { key: key.clone() }).await {
+            Ok(Answer::Head(head)) if head.is_none_or(|head| head.ttl_ms != Some(0)) => Ok(Some(reply(head))),
+            Ok(_) | Err(Error::Unfinished) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// The outputs of commands that only ask whether keys exist, all at one moment. `None`: they need a transaction.

@@ -17,7 +17,7 @@ use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Claim, Condition, Database, Key};
 use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
 pub(super) use slot::{MAX_RANGE_BYTES, Slot, memory_of};
-pub(super) use update::{OnKeys, Single, Update};
+pub(super) use update::{OnHead, OnKeys, Single, Update};
 
 /// What is to be done for a command.
 #[derive(Debug)]

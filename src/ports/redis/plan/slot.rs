@@ -9,7 +9,7 @@ use roundtable_core::id::FencingToken;
 use roundtable_core::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned};
 use roundtable_core::state_machine::logged::{Change, Kind};
 use roundtable_core::state_machine::{
-    Condition, Edits, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, strings,
+    Condition, Edits, KeyHead, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, strings,
 };
 
 /// Most bytes of what one action returns from a collection that is here.
@@ -116,6 +116,11 @@ impl Slot {
 
     pub(in crate::redis) fn exists(&self) -> bool {
         self.kind().is_some()
+    }
+
+    pub(super) fn head(&self) -> Option<KeyHead> {
+        let length = self.value.as_ref().map_or(0, Vec::len) as u64;
+        self.kind().map(|kind| KeyHead { kind, length, ttl_ms: self.ttl_ms })
     }
 
     /// Milliseconds until it expires; `None`: never, or absent.

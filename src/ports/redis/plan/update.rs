@@ -12,7 +12,7 @@ use super::slot::Slot;
 use crate::redis::reply::Reply;
 use roundtable_core::state_machine::collection::{Action, Returned};
 use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Edits, Key};
+use roundtable_core::state_machine::{Edits, Key, KeyHead};
 
 /// A function of keys that returns the answer. `Err` is an answer, too.
 pub(in crate::redis) trait OnKeys<T: ?Sized>:
@@ -20,6 +20,9 @@ pub(in crate::redis) trait OnKeys<T: ?Sized>:
 {
 }
 impl<T: ?Sized, F: Fn(&mut T) -> Result<Reply, Reply> + Send + Sync + 'static> OnKeys<T> for F {}
+
+/// A function of what a key has besides its value; `None`: the key is absent.
+pub(in crate::redis) type OnHead = dyn Fn(Option<KeyHead>) -> Reply + Send + Sync;
 
 /// A command on one collection: its actions, and a function that turns the first action's result into the reply.
 pub(in crate::redis) struct Single {
@@ -41,6 +44,8 @@ pub(in crate::redis) struct Update {
     pub(in crate::redis) is_get: bool,
     /// It is a part of an `EXISTS`: its answer is 1 if its one key exists, and otherwise 0.
     pub(in crate::redis) is_exists: bool,
+    /// Its reply, if that doesn't depend on the key's value.
+    pub(in crate::redis) of_head: Option<Arc<OnHead>>,
     pub(in crate::redis) only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     pub(in crate::redis) passes: usize,
@@ -57,6 +62,7 @@ impl Update {
             single: None,
             is_get: false,
             is_exists: false,
+            of_head: None,
             only_reads: false,
             passes: 1,
         }
@@ -70,6 +76,16 @@ impl Update {
     /// Asks whether a key exists.
     pub(in crate::redis) fn exists(key: Key) -> Self {
         Self { is_exists: true, ..Self::one(key, |slot| Ok(Reply::count(slot.exists()))).only_reading() }
+    }
+
+    /// A read that doesn't need the key's value.
+    pub(in crate::redis) fn head(
+        key: Key,
+        reply: impl Fn(Option<KeyHead>) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        let reply = Arc::new(reply);
+        let same = Arc::clone(&reply);
+        Self { of_head: Some(reply), ..Self::one(key, move |slot| Ok(same(slot.head()))).only_reading() }
     }
 
     /// Actions on a collection.

@@ -173,3 +173,24 @@ async fn exists_fetches_no_value() {
     }
     assert!(net.read_bytes() - before < 1000, "{} bytes", net.read_bytes() - before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn ttl_type_and_strlen_fetch_no_value() {
+    let (net, client) = connected().await;
+    client.put("a", vec![b'x'; 100_000]).await.unwrap();
+    converse(&client, &[("rpush list a", ":1"), ("expire a 100", ":1")]).await;
+    let before = net.read_bytes();
+    for (command, said) in [
+        ("strlen a", ":100000"),
+        ("strlen none", ":0"),
+        ("type a", "+string"),
+        ("type list", "+list"),
+        ("type none", "+none"),
+        ("ttl a", ":100"),
+        ("pttl list", ":-1"),
+        ("ttl none", ":-2"),
+    ] {
+        assert_eq!(cost(&net, &client, command).await, (said.to_owned(), 1, 0), "{command}");
+    }
+    assert!(net.read_bytes() - before < 1000, "{} bytes", net.read_bytes() - before);
+}

@@ -287,3 +287,39 @@ fn a_watch_waits_for_its_stopped_node_while_another_has_the_port() {
     lab.put(0, "banner", "second");
     lab.has_saved("second");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_watch_gives_its_command_each_edition_of_a_dataset_and_never_a_missing_one() {
+    let lab = one_node();
+    let save = r#"cat >part; mv part saved; echo "got $ROUNDTABLE_DATASET_VERSION""#;
+    let mut watch =
+        lab.start_script(0, "watch", &format!(r#"exec "$0" watch --dataset file -- sh -c '{save}'"#));
+    watch.says("doesn't exist", LIMIT);
+    let put = |text: &str, options: &str| {
+        fs::write(lab.file("edition"), text).unwrap();
+        lab.try_script(0, &format!(r#""$0" dataset put file edition {options}"#))
+    };
+    let version = || lab.json(0, &["dataset", "list"]).unwrap()[0]["version"].clone();
+    let long = "x".repeat(3 << 20);
+    let refused = put(&long, "--as lines");
+    assert!(refused.code == Some(1) && refused.err.contains("--as bytes"), "{refused:?}");
+    assert_eq!(put(&long, "").code, Some(0));
+    lab.has_saved(&long);
+    let sorted = lab.cli(0, &["sort", "file"]);
+    assert!(sorted.code == Some(1) && sorted.err.contains("stored as bytes"), "{sorted:?}");
+    let condition = format!("--if-version {}", version());
+    assert_eq!(
+        [put("two", "").code, put("two", &condition).code, put("six", &condition).code],
+        [4, 0, 4].map(Some)
+    );
+    lab.has_saved("two");
+    assert_eq!(put("ten", "--replace").code, Some(0));
+    watch.says(&format!("got {}", version()), LIMIT);
+    lab.output_of(0, &["dataset", "del", "file"]);
+    within(LIMIT, "it misses the dataset", || {
+        (watch.output().matches("doesn't exist").count() == 2).then_some(())
+    });
+    lab.has_saved("ten");
+    assert_eq!(watch.output().matches("got ").count(), 3);
+}

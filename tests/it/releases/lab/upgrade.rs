@@ -340,3 +340,30 @@ fn blocks_move_apart_at_the_floor_and_old_clients_find_them() {
         assert!(old_cli(&lab, &["dataset", "get", name]) == text);
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_upload_lasts_through_an_upgrade_and_files_wait_for_its_end() {
+    let Some(mut upgrade) = Upgrade::begin(None) else { return };
+    let (file, text) = upgrade.lab.lines(6);
+    let host = upgrade.lab.client_hosts()[1];
+    let upload = format!(
+        r#"(cat {file}; until [ -e go ]; do sleep 0.1; done; cat {file}) | "$0" dataset put text - --server @all"#
+    );
+    upgrade.lab.script(0, r#""$0" ticket --save all"#);
+    let mut upload = upgrade.lab.start_script(host, "upload", &upload);
+    (0..NODES).for_each(|node| upgrade.replace(node, false));
+    let put_zeros = r#"head -c 3000000 /dev/zero | "$0" dataset put zeros -"#;
+    for line in [put_zeros, r#"echo | "$0" dataset put other - --replace"#] {
+        let refused = upgrade.lab.try_script(0, line);
+        assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
+    }
+    upgrade.finish();
+    std::fs::write(upgrade.lab.file("go"), "").unwrap();
+    assert!(upload.ended(LIMIT).success(), "{}", upload.output());
+    upgrade.lab.script(0, put_zeros);
+    assert!(upgrade.old_cli(&["dataset", "get", "text"]).out == text.repeat(2));
+    let refused = upgrade.old_cli(&["dataset", "get", "zeros"]);
+    assert!(refused.code == Some(1) && refused.err.contains("upgrade it"), "{refused:?}");
+    upgrade.judge();
+}

@@ -6,13 +6,13 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
-use crate::commands::data::copy::{Destination, deliver, timed_json};
+use crate::commands::data::copy::{Destination, deliver, size_text, timed_json};
 use crate::connect::{Target, connect};
 use crate::machine::user_file::{is_stdout, or_stdout};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use roundtable_client::report::plural::counted;
+use roundtable_client::report::json::{merged, version_json};
 use roundtable_client::report::units;
 use roundtable_core::text::Encoder;
 
@@ -35,18 +35,15 @@ impl Command for Get {
         let file = or_stdout(&self.file);
         let to = Destination::file(file).await?;
         let reader = session.client.dataset(self.name.0).read().await?;
+        let version = reader.version();
         let summary = deliver((reader.summary(), reader.blocks()), to, None, Encoder::default()).await?;
         if is_stdout(file) {
             return Ok(());
         }
         let took = start.elapsed();
         output.answer(
-            || {
-                let records = counted(summary.records, "record");
-                let bytes = units::bytes(summary.bytes);
-                format!("{records}, {bytes} in {}", units::duration(took))
-            },
-            || timed_json(&summary, took),
+            || format!("{} in {}", size_text(&summary), units::duration(took)),
+            || merged(timed_json(&summary, took), version_json(Some(version))),
         )?;
         Ok(())
     }

@@ -9,12 +9,11 @@ use serde_json::Value;
 
 use crate::commands::Command;
 use crate::commands::data::copies;
-use crate::commands::data::copy::summary_json;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
 use roundtable_client::blocks::{Census, Evidence, is_temporary};
-use roundtable_client::report::json::with_bytes;
+use roundtable_client::report::json::{dataset_json, with_bytes};
 use roundtable_client::report::units;
 use roundtable_core::batch::dataset::DatasetSummary;
 
@@ -42,7 +41,8 @@ impl Command for List {
             Some(copies::state(flawed.as_ref().filter(|_| !is_temporary(name, id))?.get(&id)))
         };
         let text = || {
-            let mut table = Table::new(&["NAME", "RECORDS", "BYTES", "BLOCKS", "FORMAT", "COPIES"]);
+            let mut table =
+                Table::new(&["NAME", "RECORDS", "BYTES", "BLOCKS", "FORMAT", "COPIES", "VERSION"]);
             for (name, dataset) in &datasets {
                 let DatasetSummary { id, format, blocks, records, bytes } = dataset.summary;
                 table.row([
@@ -52,13 +52,14 @@ impl Command for List {
                     blocks.to_string(),
                     format.to_string(),
                     state(name, id).unwrap_or("-").to_owned(),
+                    dataset.version.to_string(),
                 ]);
             }
             table.render(output)
         };
         let json = || {
             let rows = datasets.iter().map(|(name, dataset)| {
-                let mut row = with_bytes(&summary_json(&dataset.summary), "name", name);
+                let mut row = with_bytes(&dataset_json(dataset.version, &dataset.summary), "name", name);
                 row["copies"] = state(name, dataset.summary.id).into();
                 row
             });

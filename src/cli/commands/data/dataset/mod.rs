@@ -1,4 +1,4 @@
-//! `dataset`: data larger than a value, written once.
+//! `dataset`: data larger than a value.
 
 mod del;
 mod get;

@@ -6,14 +6,17 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
-use crate::commands::data::copy::{open, timed_json, upload};
+use crate::commands::data::copy::{open, size_text, timed_json, upload};
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
+use roundtable_client::report::json::{merged, version_json};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
+use roundtable_core::batch::dataset::Format;
 use roundtable_core::batch::table::InputKind;
+use roundtable_core::id::Version;
 
 /// Write a dataset
 #[derive(Debug, Args)]
@@ -22,20 +25,38 @@ Examples:
   roundtable dataset put words words.txt
   zcat log.gz | roundtable dataset put log -
   roundtable dataset put people people.csv --as csv
+  roundtable dataset put model model.bin --replace
 
-The dataset is cut into blocks of whole records, at most 1 MiB each. A block has as many replicas as a key. \
-The dataset appears only when all of it is written, and never changes after that. Exit code 4: a dataset of that name \
-exists.")]
+The dataset appears at one moment, when all of it is written. It is cut into blocks of at most 1 MiB, each with as many \
+replicas as a key. Without --as, it is stored as lines, or as bytes if a line is longer than a block. `sort` and `job run` \
+can't read bytes.
+
+After --replace, reads of the old dataset can go on for ten minutes, unless the nodes need the room.
+
+Exit code 4: not written, because the dataset exists or is at another version.")]
 pub(super) struct Put {
     /// The dataset's name
     #[arg(value_name = "DATASET")]
     name: Key,
     /// The file to write; `-` reads standard input
     file: PathBuf,
-    /// The kind of records: lines, records (each after its length, 32 bits little endian), or csv (a line end in a
-    /// quoted cell does not end a record; also for tabs and semicolons)
-    #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
-    records: InputKind,
+    /// The format: lines, records (each after its length, 32 bits little endian), csv (a line end in a quoted cell does
+    /// not end a record; also for tabs and semicolons), or bytes
+    #[arg(long = "as", value_name = "FORMAT", value_parser = parse_format)]
+    stored_as: Option<Format>,
+    /// Replace the dataset if it exists
+    #[arg(long)]
+    replace: bool,
+    /// Replace the dataset only if it is at this version; `dataset list` prints versions
+    #[arg(long, value_name = "N")]
+    if_version: Option<u64>,
+}
+
+fn parse_format(text: &str) -> Result<Format, &'static str> {
+    if text.eq_ignore_ascii_case("bytes") {
+        return Ok(Format::Bytes);
+    }
+    text.parse().map(InputKind::format).map_err(|_| "write lines, records, csv, tsv or bytes")
 }
 
 impl Command for Put {
@@ -43,9 +64,17 @@ impl Command for Put {
         let input = open(&self.file).await?;
         let session = connect(target).await?;
         let start = Instant::now();
-        let summary = upload(&session.client, input, &self.name.0, self.records.format()).await?;
+        let dataset = session.client.dataset(&self.name.0[..]);
+        let format = self.stored_as.unwrap_or_default();
+        let writer = match self.if_version {
+            Some(version) => dataset.replace_if_version(Some(Version(version)), format).await?,
+            None if self.replace => dataset.replace(format).await?,
+            None => dataset.create(format).await?,
+        };
+        let writer = if self.stored_as.is_none() { writer.or_bytes() } else { writer };
+        let (version, summary) = upload(writer, input).await?;
         let is_table = |name: &[u8]| InputKind::of_name(name).is_table();
-        if self.records == InputKind::Lines
+        if summary.format == Format::Lines
             && is_table(self.file.as_os_str().as_encoded_bytes())
             && !is_table(&self.name.0)
         {
@@ -54,13 +83,15 @@ impl Command for Put {
         let took = start.elapsed();
         output.answer(
             || {
-                let records = counted(summary.records, "record");
-                let bytes = units::bytes(summary.bytes);
                 let blocks = counted(summary.blocks, "block");
-                let took = units::duration(took);
-                format!("{records}, {bytes} in {blocks}, in {took}")
+                let stored = format!("{} in {blocks}, in {}", size_text(&summary), units::duration(took));
+                if self.replace || self.if_version.is_some() {
+                    format!("{stored}; version {version}")
+                } else {
+                    stored
+                }
             },
-            || timed_json(&summary, took),
+            || merged(timed_json(&summary, took), version_json(Some(version))),
         )?;
         Ok(())
     }
@@ -72,11 +103,11 @@ mod tests {
     use crate::commands::parsed;
 
     #[test]
-    fn records_are_lines_unless_the_caller_says_otherwise() {
+    fn the_format_is_open_unless_the_caller_gives_one() {
         let put = parsed::<Put>("words -").expect("valid");
-        assert_eq!((put.name.0.as_slice(), put.records), (&b"words"[..], InputKind::Lines));
+        assert_eq!((put.name.0.as_slice(), put.stored_as), (&b"words"[..], None));
         let put = parsed::<Put>("people people.csv --as csv").expect("valid");
-        assert_eq!((put.file, put.records), (PathBuf::from("people.csv"), InputKind::Csv));
+        assert_eq!((put.file, put.stored_as), (PathBuf::from("people.csv"), Some(Format::Csv)));
         assert!(parsed::<Put>("words - --as xml").expect_err("no format").contains("lines"));
     }
 }

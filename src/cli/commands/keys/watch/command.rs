@@ -111,26 +111,27 @@ impl HookRuns for Inputs<'_> {
         } else {
             self.changed().await;
         }
-        Some(self.prepare_patiently().await)
+        Some(patiently(async || self.prepare().await).await)
+    }
+}
+
+/// Prepares the input of a run until that succeeds, and says each new reason why it doesn't.
+pub(super) async fn patiently<T>(prepare: impl AsyncFn() -> Result<T, Failure>) -> T {
+    let mut said = String::new();
+    loop {
+        match prepare().await {
+            Ok(prepared) => return prepared,
+            Err(failure) if failure.message == said => {}
+            Err(failure) => {
+                note(&format!("roundtable: the command waits for its input: {}", failure.text()));
+                said = failure.message;
+            }
+        }
+        tokio::time::sleep(RETRY).await;
     }
 }
 
 impl Inputs<'_> {
-    async fn prepare_patiently(&self) -> HookRun {
-        let mut said = String::new();
-        loop {
-            match self.prepare().await {
-                Ok(prepared) => return prepared,
-                Err(failure) if failure.message == said => {}
-                Err(failure) => {
-                    note(&format!("roundtable: the command waits for its input: {}", failure.text()));
-                    said = failure.message;
-                }
-            }
-            tokio::time::sleep(RETRY).await;
-        }
-    }
-
     async fn prepare(&self) -> Result<HookRun, Failure> {
         self.news.begin();
         let (mut file, variable) = if self.watch.prefix {

@@ -1,6 +1,7 @@
 //! `watch`: prints a key's value each time it changes, or all changes of keys with a prefix.
 
 mod command;
+mod dataset;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
@@ -29,6 +30,7 @@ Examples:
   roundtable watch config/banner
   roundtable watch config/banner -- sh -c 'cat >banner.txt'
   roundtable watch --prefix web/ -- ./balance.sh
+  roundtable watch --dataset model -- sh -c 'cat >model.new && mv model.new model.bin'
 
 Prints the current value first. Changes in quick succession may appear as one. Without --prefix, the removal of the \
 key is not shown. Ctrl-C or --count ends the watch.
@@ -45,7 +47,10 @@ is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the ve
 missing. With --count 1, the exit code is that of the command.
 
 With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. The keys \
-are of one moment, so a run never sees half of a transaction. ROUNDTABLE_ATOMIC is always 1.{ON_COMMANDS}"))]
+are of one moment, so a run never sees half of a transaction. ROUNDTABLE_ATOMIC is always 1.
+
+With --dataset, that file is the whole dataset, and ROUNDTABLE_DATASET_VERSION has its version. The watch notices a \
+replacement within a second. The command doesn't run while the dataset is missing.{ON_COMMANDS}"))]
 pub(crate) struct Watch {
     /// The key
     #[arg(required_unless_present = "command")]
@@ -53,6 +58,9 @@ pub(crate) struct Watch {
     /// Watch all keys that begin with KEY
     #[arg(long)]
     prefix: bool,
+    /// Run the command for the dataset called KEY
+    #[arg(long, conflicts_with = "prefix")]
+    dataset: bool,
     /// Stop after N lines, or N runs of the command
     #[arg(long, value_name = "N")]
     count: Option<NonZeroUsize>,
@@ -88,6 +96,9 @@ impl Watch {
                 return Err("give the key before the command: roundtable watch KEY -- COMMAND".to_owned());
             }
         };
+        if self.dataset && command.is_empty() {
+            return Err("--dataset needs a command: roundtable watch --dataset NAME -- COMMAND".to_owned());
+        }
         Ok(Watched {
             key,
             prefix: self.prefix,
@@ -106,6 +117,9 @@ impl Command for Watch {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let watch = self.watched().map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
+        if self.dataset {
+            return dataset::run(&watch, &session, output).await;
+        }
         if !watch.command.is_empty() {
             return command::run(&watch, &session, output).await;
         }

@@ -4,6 +4,8 @@
 //! exist loses its blocks only on further evidence: the node has seen it sealed, a client has given it up, or its writer
 //! has been silent for [`UNSEALED_TTL`]. A name from the disk may be wrong, so only a listing of all datasets proves that
 //! such a dataset doesn't exist. A node that gets no response deletes nothing.
+//!
+//! A dataset that another has replaced keeps its blocks for a while, so that reads can finish.
 
 use std::time::Duration;
 
@@ -26,6 +28,8 @@ pub(super) enum Fate {
     Sealed(Vec<u32>),
     /// It was removed or given up.
     Removed,
+    /// Since this time, the node knows that another dataset has replaced it.
+    Replaced(Timestamp),
     /// Its writer has been silent since it had had so many uses.
     Expired(u64),
 }
@@ -48,6 +52,8 @@ pub(super) enum Found {
     /// It exists under this name.
     Name(Vec<u8>),
     Absent,
+    /// Another dataset has its name.
+    Other,
     Failed,
 }
 
@@ -60,6 +66,8 @@ pub(super) struct Existence {
     was_sealed: bool,
     /// A client has given it up, and no lookup has contradicted that.
     pub(super) is_given_up: bool,
+    /// Another dataset seems to have its name.
+    has_successor: bool,
     needs_listing: bool,
     /// The dataset's uses, and when the node saw them change. A restart begins the timer again.
     uses: u64,
@@ -82,6 +90,7 @@ impl Existence {
             name: stored.name.clone(),
             was_sealed: stored.was_sealed,
             is_given_up: false,
+            has_successor: false,
             needs_listing: false,
             uses: stored.uses,
             used_at: now,
@@ -97,7 +106,7 @@ impl Existence {
     }
 
     pub(super) fn is_gone(&self) -> bool {
-        matches!(self.fate, Fate::Removed | Fate::Expired(_))
+        matches!(self.fate, Fate::Removed | Fate::Replaced(_) | Fate::Expired(_))
     }
 
     /// Whether it may be sealed although the node has not seen that. A writer can return until its blocks are deleted.
@@ -109,7 +118,8 @@ impl Existence {
     /// Whether a count should wait for a lookup or a deletion. It doesn't wait for the retry of a failed lookup.
     pub(super) fn holds_up_count(&self, now: Timestamp) -> bool {
         let is_looked_up = self.asked.is_some() || self.due.is_some_and(|due| due <= now);
-        self.is_gone() || (self.may_be_sealed() || self.is_given_up) && is_looked_up
+        let is_in_doubt = self.may_be_sealed() || self.is_given_up || self.was_sealed && self.has_successor;
+        !matches!(self.fate, Fate::Replaced(_)) && (self.is_gone() || is_in_doubt && is_looked_up)
     }
 
     /// Notes a change of the dataset in the store.
@@ -131,7 +141,16 @@ impl Existence {
         if !is_of_later_attempt {
             self.is_given_up = true;
             self.look_up_by(now);
+            if matches!(self.fate, Fate::Replaced(_)) {
+                self.fate = Fate::Removed;
+            }
         }
+    }
+
+    /// Notes that a client has replaced the dataset, which therefore was sealed.
+    pub(super) fn note_retired(&mut self, now: Timestamp) {
+        (self.was_sealed, self.has_successor) = (true, true);
+        self.look_up_by(now);
     }
 
     /// A count begins, which must not miss a dataset that has been sealed by now.
@@ -194,8 +213,10 @@ impl Existence {
                     self.look_up_by(now);
                 }
             }
-            Found::Absent => {
-                self.fate = if_absent;
+            Found::Absent | Found::Other => {
+                self.has_successor |= matches!(found, Found::Other);
+                let is_replaced = if_absent == Fate::Removed && self.has_successor && !self.is_given_up;
+                self.fate = if is_replaced { Fate::Replaced(now) } else { if_absent };
                 self.needs_listing = self.fate == Fate::Unknown;
                 self.is_doubted &= !is_latest;
                 let pause = if self.needs_listing { Duration::ZERO } else { self.backoff.advance() };
@@ -205,6 +226,7 @@ impl Existence {
         self.was_sealed = true;
         self.needs_listing = false;
         self.is_given_up &= !is_latest;
+        self.has_successor &= !is_latest;
         self.backoff.reset();
     }
 

@@ -129,6 +129,9 @@ impl Repair {
             for (id, age) in self.blocks.given_up_since(&mut self.cursor) {
                 ledger.note_given_up(id, age, now);
             }
+            for id in self.blocks.take_retired() {
+                ledger.note_retired(id, now);
+            }
         }
         if !requests.is_empty() && swarm.is_some() {
             self.plan().await;
@@ -193,6 +196,7 @@ impl Repair {
             let worker = Worker { client: self.client.clone(), blocks: Arc::clone(&self.blocks), placement };
             self.in_flight.spawn(boxed(worker.run(task)));
         }
+        self.blocks.store().set_spare(&ledger.replaced());
         self.blocks.set_stranded(ledger.situation().placement.swarm(), ledger.stranded());
     }
 

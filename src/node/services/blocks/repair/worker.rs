@@ -85,18 +85,20 @@ impl Worker {
         let dataset = self.client.with_deadline(LOOKUP_LIMIT).dataset(name.clone());
         let found = if lookup == Lookup::Manifest {
             dataset.manifest().await.map(|found| {
-                let blocks = found.filter(|manifest| manifest.id == id)?.blocks;
-                let mut numbers: Vec<u32> = blocks.iter().map(|block| block.number).collect();
+                let manifest = found?;
+                let mut numbers: Vec<u32> = manifest.blocks.iter().map(|block| block.number).collect();
                 numbers.sort_unstable();
-                Some(Found::Manifest(numbers))
+                Some((manifest.id, Found::Manifest(numbers)))
             })
         } else {
-            dataset
-                .info()
-                .await
-                .map(|found| found.filter(|found| found.summary.id == id).map(|_| Found::Name(name)))
+            dataset.info().await.map(|found| Some((found?.summary.id, Found::Name(name))))
         };
-        (id, found.map_or(Found::Failed, |found| found.unwrap_or(Found::Absent)))
+        match found {
+            Ok(Some((named, found))) if named == id => (id, found),
+            Ok(Some(_)) => (id, Found::Other),
+            Ok(None) => (id, Found::Absent),
+            Err(_) => (id, Found::Failed),
+        }
     }
 
     async fn list(&self, ids: Vec<DatasetId>) -> Vec<(DatasetId, Found)> {

@@ -2,6 +2,7 @@
 //! tasks, and gives the next tasks (`schedule`) and the node's count (`count`).
 
 mod count;
+mod replaced;
 mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -27,6 +27,7 @@ const MIN_POLLED: usize = 2;
 impl Ledger {
     /// The tasks to begin now. Each must end with one call of [`handle`](Self::handle).
     pub(in super::super) fn tasks(&mut self, now: Timestamp) -> Vec<Task> {
+        self.end_replaced(now);
         self.plan(now);
         self.check_routinely(now);
         let mut tasks = Vec::from_iter(self.pending_drop.take());

@@ -1,5 +1,5 @@
 //! A seeded model of datasets. It runs the real ledger, index, verdict and confirmation, with disks and a network in
-//! memory. Nodes crash, lose their disks, fill up and leave; blocks go bad; and each node learns of a new ring late.
+//! memory. Nodes crash, lose their disks, fill up and leave; blocks go bad; datasets are deleted and replaced; and each node learns of a new ring late.
 //!
 //! It checks these properties:
 //!
@@ -59,6 +59,8 @@ struct World {
     leaving: BTreeMap<NodeId, Handover>,
     /// The datasets that exist, each with the number of its blocks.
     sealed: BTreeMap<DatasetId, u32>,
+    /// The datasets whose names belong to later ones.
+    replaced: BTreeSet<DatasetId>,
     upload: Option<Upload>,
 }
 
@@ -79,6 +81,7 @@ impl World {
             running: BTreeMap::new(),
             leaving: BTreeMap::new(),
             sealed: BTreeMap::new(),
+            replaced: BTreeSet::new(),
             upload: None,
         };
         world.start_all();
@@ -269,6 +272,19 @@ impl World {
         }
     }
 
+    /// A new dataset takes the name of another. The notice may be lost.
+    fn retire_one(&mut self) {
+        let Some((id, _)) = self.sealed.pop_last() else { return };
+        self.replaced.insert(id);
+        let now = self.now;
+        for number in 1..=self.size {
+            if let Some((process, _)) = self.reach(node(number)) {
+                process.look(now);
+                process.ledger.note_retired(id, now);
+            }
+        }
+    }
+
     /// The next step of a writer.
     fn write(&mut self) {
         let new = Upload {
@@ -285,6 +301,9 @@ impl World {
                     self.disks.values().any(|it| it.files.contains_key(&block)),
                     "sealed without {block:?}"
                 );
+            }
+            if self.rng.random_bool(0.3) {
+                self.retire_one();
             }
             self.sealed.insert(upload.id, upload.written);
             return;

@@ -87,6 +87,10 @@ impl World {
             _ if self.rng.random_bool(self.loss) => Found::Failed,
             Some(blocks) if lookup == Lookup::Manifest => Found::Manifest((0..*blocks).collect()),
             Some(_) => Found::Name(name_of(id)),
+            // An upload may be meant to replace another dataset.
+            None if lookup != Lookup::Listing && (self.replaced.contains(&id) || id.0.is_multiple_of(4)) => {
+                Found::Other
+            }
             None => Found::Absent,
         };
         (id, found)

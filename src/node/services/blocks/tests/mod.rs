@@ -1,5 +1,7 @@
 //! Datasets and their repair, on members without nodes.
 
+mod files;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -426,13 +428,15 @@ async fn a_dataset_without_any_block_is_reported_until_it_is_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_is_told_that_its_dataset_was_replaced() {
+async fn a_reader_is_told_that_its_dataset_was_deleted_or_has_a_successor() {
     let members = Members::new();
     let (client, _repairing) = (members.client(), members.repair());
     let block = BlockId { dataset: write(&client, "text", "one\n").await, number: 0 };
-    let reader = client.dataset("text").read().await.unwrap();
-    client.dataset("text").remove().await.unwrap();
-    write(&client, "text", "two\n").await;
+    let dataset = client.dataset("text");
+    let [first, second] = [dataset.read().await.unwrap(), dataset.read().await.unwrap()];
+    dataset.remove().await.unwrap();
     members.wait_until(|members| members.holders(block).is_empty()).await;
-    assert_eq!(reader.blocks().try_collect::<Vec<_>>().await, Err(DatasetError::Removed));
+    assert_eq!(first.blocks().try_collect::<Vec<_>>().await, Err(DatasetError::Removed));
+    write(&client, "text", "two\n").await;
+    assert_eq!(second.blocks().try_collect::<Vec<_>>().await, Err(DatasetError::Replaced));
 }

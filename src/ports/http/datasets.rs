@@ -1,0 +1,213 @@
+//! Datasets: the data is the body, which is streamed, and the version is the `ETag`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use hyper::StatusCode;
+use hyper::header::{
+    ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, EXPECT, HeaderMap, HeaderValue, IF_RANGE, RANGE,
+};
+use serde_json::json;
+
+use super::HttpState;
+use super::conditions::Conditions;
+use super::range::Wanted;
+use super::request::Parameters;
+use super::response::{Answer, Body, BodyJson, Problem, json_answer, whole, with_entity_tag};
+use super::upload::Upload;
+use roundtable_client::report::json::{dataset_json, with_bytes};
+use roundtable_client::{Client, Dataset, DatasetError, DatasetWriter};
+use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES, MAX_BLOCKS};
+use roundtable_core::state_machine::{MAX_VALUE_BYTES, Replaces};
+use roundtable_core::wire::BlockRefusal;
+
+/// The most datasets that are read at once, and the most that are written, each with up to 6 MiB. Further ones wait.
+pub(super) const MAX_TRANSFERS: usize = 32;
+/// No dataset is longer.
+const MAX_BYTES: u64 = MAX_BLOCKS as u64 * MAX_BLOCK_BYTES as u64;
+const BYTES: &str = "application/octet-stream";
+
+/// All datasets, by name.
+pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let mut all: Vec<_> = client.datasets().try_collect().await?;
+    all.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let datasets =
+        all.iter().map(|(name, it)| with_bytes(&dataset_json(it.version, &it.summary), "name", name));
+    Ok(json_answer(StatusCode::OK, &json!({"datasets": datasets.collect::<Vec<_>>()})))
+}
+
+/// The data, or a range of it. A failure after the first block ends the connection before the announced length.
+pub(super) async fn get(
+    site: &HttpState,
+    dataset: &Dataset,
+    headers: &HeaderMap,
+    parameters: Parameters,
+    has_body: bool,
+) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let conditions = Conditions::of(headers)?;
+    let turn = if has_body { Arc::clone(&site.downloads).acquire_owned().await.ok() } else { None };
+    let reader = dataset.read().await?;
+    let (version, length) = (reader.version(), reader.summary().bytes);
+    if !conditions.if_match(Some(version)) {
+        return Err(DatasetError::Conflict { version: Some(version) }.into());
+    }
+    let mut answer = with_entity_tag(whole(StatusCode::OK, BYTES, ""), version);
+    if !conditions.if_none_match(Some(version)) {
+        *answer.status_mut() = StatusCode::NOT_MODIFIED;
+        return Ok(answer);
+    }
+    let is_current = headers.get(IF_RANGE).is_none_or(|tag| answer.headers().get(ETAG) == Some(tag));
+    let asked = headers.get(RANGE).filter(|_| has_body && is_current).and_then(|range| range.to_str().ok());
+    let range = match asked.map_or(Wanted::All, |asked| Wanted::of(asked, length)) {
+        Wanted::All => 0..length,
+        Wanted::Part(range) => {
+            *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+            answer = with_range(answer, &format!("{}-{}", range.start, range.end - 1), length);
+            range
+        }
+        Wanted::Beyond => {
+            let why = format!("the dataset has only {length} bytes");
+            return Ok(with_range(
+                Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, why).answer(),
+                "*",
+                length,
+            ));
+        }
+    };
+    answer.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    answer.headers_mut().insert(CONTENT_LENGTH, (range.end - range.start).into());
+    let mut blocks = reader.within(&range).blocks().boxed();
+    let first = if has_body { blocks.try_next().await? } else { None };
+    let rest = blocks.filter_map(move |block| {
+        let _held = &turn;
+        std::future::ready(block.inspect_err(|error| tracing::warn!(%error, "a download broke off")).ok())
+    });
+    *answer.body_mut() = Body::Stream(stream::iter(first).chain(rest).boxed());
+    Ok(answer)
+}
+
+fn with_range(mut answer: Answer, range: &str, length: u64) -> Answer {
+    let value = HeaderValue::try_from(format!("bytes {range}/{length}"));
+    answer.headers_mut().extend(value.ok().map(|value| (CONTENT_RANGE, value)));
+    answer
+}
+
+/// Creates or replaces a dataset with the body.
+pub(super) async fn put(
+    site: &HttpState,
+    dataset: &Dataset,
+    headers: &HeaderMap,
+    mut parameters: Parameters,
+    body: &mut Upload<'_>,
+) -> Result<Answer, Problem> {
+    let format: Option<Format> = parameters.parsed("as", str::parse)?;
+    parameters.finish()?;
+    let conditions = Conditions::of(headers)?;
+    if body.announced().is_some_and(|length| length > MAX_BYTES) {
+        return Err(DatasetError::TooLong.into());
+    }
+    let has_waited = site.dataset_uploads.available_permits() == 0;
+    let _turn = site.dataset_uploads.acquire().await;
+    let mut unfinished = match begin(dataset, &conditions, format).await {
+        Ok(writer) => Unfinished(Some(writer)),
+        Err(error) => {
+            if !headers.contains_key(EXPECT) {
+                // It is read only so that a client which is still sending can get the refusal.
+                drop(body.read(MAX_VALUE_BYTES).await);
+            }
+            return Err(error.into());
+        }
+    };
+    while let Some(bytes) = body.next_piece().await? {
+        unfinished.writer().write(&bytes).await?;
+    }
+    if has_waited {
+        body.check_client().await?;
+    }
+    let (version, summary) = unfinished.into_writer().publish(|version| conditions.hold(version)).await?;
+    Ok(with_entity_tag(json_answer(StatusCode::OK, &dataset_json(version, &summary)), version))
+}
+
+async fn begin(
+    dataset: &Dataset,
+    conditions: &Conditions,
+    format: Option<Format>,
+) -> Result<DatasetWriter, DatasetError> {
+    let replaces = if *conditions == Conditions::default() {
+        Replaces::Any
+    } else {
+        match dataset.info().await?.map(|found| found.version) {
+            version if conditions.hold(version) => Replaces::Version(version),
+            version => return Err(DatasetError::Conflict { version }),
+        }
+    };
+    let writer = dataset.replacing(replaces, format.unwrap_or_default()).await?;
+    Ok(if format.is_none() { writer.or_bytes() } else { writer })
+}
+
+/// Gives its dataset up if the request ends early, also if its connection breaks.
+struct Unfinished(Option<DatasetWriter>);
+
+impl Unfinished {
+    fn writer(&mut self) -> &mut DatasetWriter {
+        self.0.as_mut().expect("only `into_writer` takes it")
+    }
+
+    fn into_writer(mut self) -> DatasetWriter {
+        self.0.take().expect("only this takes it")
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some((writer, runtime)) = self.0.take().zip(tokio::runtime::Handle::try_current().ok()) {
+            runtime.spawn(writer.abort());
+        }
+    }
+}
+
+/// Deletes a dataset.
+pub(super) async fn delete(
+    dataset: &Dataset,
+    headers: &HeaderMap,
+    parameters: Parameters,
+) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let conditions = Conditions::of(headers)?;
+    if conditions == Conditions::default() {
+        return Ok(BodyJson::Deleted { existed: dataset.remove().await? }.answer());
+    }
+    // Each further round follows another client's change.
+    loop {
+        let found = dataset.info().await?;
+        let version = found.as_ref().map(|found| found.version);
+        if !conditions.hold(version) {
+            return Err(DatasetError::Conflict { version }.into());
+        }
+        let Some(found) = found else { return Ok(BodyJson::Deleted { existed: false }.answer()) };
+        if dataset.remove_if(Some(found.summary.id)).await? {
+            return Ok(BodyJson::Deleted { existed: true }.answer());
+        }
+    }
+}
+
+impl From<DatasetError> for Problem {
+    fn from(error: DatasetError) -> Self {
+        let status = match error {
+            DatasetError::Store(error) => return error.into(),
+            DatasetError::Conflict { version } => {
+                return Self::new(StatusCode::PRECONDITION_FAILED, error.to_string()).with_version(version);
+            }
+            DatasetError::NotFound | DatasetError::Removed => StatusCode::NOT_FOUND,
+            DatasetError::Data(_) => StatusCode::BAD_REQUEST,
+            DatasetError::TooLong => StatusCode::PAYLOAD_TOO_LARGE,
+            DatasetError::TooMany | DatasetError::NotKept { reason: Some(BlockRefusal::Full { .. }), .. } => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
+    }
+}
