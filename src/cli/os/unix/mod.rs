@@ -9,6 +9,7 @@ mod machine;
 mod processes;
 mod procfs;
 mod signals;
+mod terminal;
 pub(crate) mod words;
 
 pub(crate) use arguments::*;
@@ -18,3 +19,4 @@ pub(crate) use ctrl_c::pass_on as pass_on_ctrl_c;
 pub(crate) use files::*;
 pub(crate) use machine::*;
 pub(crate) use signals::*;
+pub(crate) use terminal::*;

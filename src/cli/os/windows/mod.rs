@@ -37,6 +37,17 @@ pub(crate) fn real_arguments() -> Option<io::Result<Vec<OsString>>> {
     None
 }
 
+/// Only terminals of Unix lack line editing, and need this.
+pub(crate) fn has_typed_ahead() -> bool {
+    false
+}
+
+/// A console delivers characters, so no input is invalid there.
+#[expect(clippy::unnecessary_wraps, reason = "as on Unix")]
+pub(crate) fn discard_typed(_quiet: std::time::Duration) -> io::Result<()> {
+    Ok(())
+}
+
 /// A pipe to one helper, and its name. Other users can't write to it.
 fn pipe_to_helper() -> io::Result<(NamedPipeServer, String)> {
     let name = format!(r"\\.\pipe\roundtable-{:032x}", rand::random::<u128>());

@@ -26,6 +26,12 @@ impl Lab {
 
     /// A chat on a pseudo-terminal, at its first prompt.
     fn chat_in_terminal(&self, nick: &str) -> Option<Process> {
+        let mut chat = self.chat_in(nick, "xterm")?;
+        chat.says("> ", LIMIT);
+        Some(chat)
+    }
+
+    fn chat_in(&self, nick: &str, terminal: &str) -> Option<Process> {
         if !cfg!(target_os = "linux") {
             skip("`script` has these options only on Linux");
             return None;
@@ -35,10 +41,8 @@ impl Lab {
         }
         let mut command = self.command(0, Path::new("script"));
         command.args(["-qefc", "stty cols 200 rows 50; exec \"$PROGRAM\" chat \"$NICK\"", "/dev/null"]);
-        command.env("PROGRAM", binary()).env("NICK", nick).env("TERM", "xterm").env("SHELL", "/bin/sh");
-        let mut chat = Process::spawn(command, &self.file(nick));
-        chat.says("> ", LIMIT);
-        Some(chat)
+        command.env("PROGRAM", binary()).env("NICK", nick).env("TERM", terminal).env("SHELL", "/bin/sh");
+        Some(Process::spawn(command, &self.file(nick)))
     }
 
     fn waiters(&self, lock: &str) -> Option<usize> {
@@ -224,4 +228,52 @@ fn without_a_quorum_the_chat_and_other_commands_say_what_did_not_happen() {
     chat.says("not sent: no quorum", LIMIT);
     chat.says("your name and your locks go when their leases end", LIMIT);
     assert_eq!(chat.ended(LIMIT).code(), Some(5));
+}
+
+#[test]
+#[ignore = "slow"]
+fn news_appears_whatever_key_was_pressed_last() {
+    let lab = one_node();
+    let Some(mut chat) = lab.chat_in_terminal("ann") else { return };
+    for (number, keys) in ["\x1b", "/\t", "\x15/lo\t", "\x12", "\x16", "\x18", "\x1d"].into_iter().enumerate()
+    {
+        chat.types(keys);
+        lab.chat("bob", format!("news {number}\n").as_bytes());
+        chat.says(&format!("bob: news {number}"), LIMIT);
+    }
+    chat.types("\x15whole\r/history\r");
+    chat.says("ann: whole", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_stray_byte_drops_its_entry_and_keeps_the_locks() {
+    let lab = one_node();
+    let Some(mut chat) = lab.chat_in_terminal("ann") else { return };
+    chat.types("/lock deploy\r");
+    at_prompt(&chat, 2);
+    // Far more than the editor reads at once.
+    chat.types_bytes(&[b"\x1b[200~caf\xe9 ", "hidden\r".repeat(2000).as_bytes(), b"\x1b[201~\r"].concat());
+    chat.says("not UTF-8", LIMIT);
+    at_prompt(&chat, 3);
+    chat.types("still here\r/history\r");
+    chat.says("ann: still here", LIMIT);
+    assert!(!chat.output().contains("ann: hidden"));
+    assert_eq!(lab.cli(0, &["locks", "deploy"]).code, Some(0));
+}
+
+#[test]
+fn a_terminal_without_line_editing_has_news_and_the_guards() {
+    let lab = one_node();
+    let Some(mut chat) = lab.chat_in("ann", "dumb") else { return };
+    chat.says("you are ann", LIMIT);
+    chat.types("put key secret\n");
+    chat.says("not sent: it looks like a command", LIMIT);
+    chat.types("/put key \"BEGIN\nhidden\nEND\"\n");
+    chat.says("nothing was run or sent", LIMIT);
+    lab.chat("bob", b"news\n");
+    chat.says("bob: news", LIMIT);
+    chat.types("hello\n/history\n");
+    chat.says("ann: hello", LIMIT);
+    assert!(!chat.output().contains("ann: hidden") && !chat.output().contains('\x1b'), "{}", chat.output());
 }

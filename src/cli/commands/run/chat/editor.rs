@@ -6,21 +6,31 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use std::time::Duration;
 use std::{io, thread};
 
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
-use rustyline::{Context, Editor, Helper, Highlighter, Validator};
+use rustyline::{
+    Cmd, CompletionType, Config, Context, Editor, Helper, Highlighter, KeyCode, KeyEvent, Modifiers,
+    Validator,
+};
 use tokio::sync::mpsc;
 
 use super::line::{COMMANDS, rest_of_a_value};
 use super::screen::Screen;
+use crate::os;
+use crate::output::render::write_line;
 use roundtable_core::text::Reader;
 
 /// Longest line from a pipe, in bytes; more than the largest value.
 const MAX_LINE_BYTES: usize = 2 * 1024 * 1024;
+/// How long after Esc the rest of a key's sequence may arrive.
+const ESCAPE_TIMEOUT_MS: u16 = 100;
+/// After an invalid byte, what comes without a pause of this length belongs to the same line or paste.
+const REST_OF_ENTRY: Duration = Duration::from_secs(1);
 
 /// The lines that the user types.
 #[derive(Debug)]
@@ -65,19 +75,21 @@ pub(super) fn from_pipe() -> io::Result<Input> {
 
 /// Reads from the terminal. Ends at Ctrl-D or Ctrl-C on an empty line.
 pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
-    let mut editor: Editor<Prompt, DefaultHistory> = Editor::new()?;
-    editor.set_helper(Some(Prompt::default()));
+    let mut editor = editor()?;
     let history = history_file();
     if let Some(file) = &history {
         // There is no history file before the first use.
         let _ = editor.load_history(file);
     }
-    let screen = Screen::above(editor.create_external_printer()?)?;
+    // A terminal without cursor movement, such as the shell of an editor, edits the line itself.
+    let printer = editor.create_external_printer().ok();
+    let is_plain = printer.is_none();
+    let screen = printer.map_or(Ok(Screen::typed_at()), Screen::above)?;
     // A terminal that marks what is pasted gives all its lines as one entry.
     let mut entered = VecDeque::new();
     let input = Input::spawn(move || {
         if entered.is_empty() {
-            let Some(entry) = read_entry(&mut editor)? else { return Ok(None) };
+            let Some(entry) = read_entry(&mut editor, is_plain)? else { return Ok(None) };
             // The parser refuses it as a whole. It may be a private key, so it stays out of the history.
             if rest_of_a_value(&entry).is_some() {
                 return Ok(Some(entry));
@@ -94,18 +106,50 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
     Ok((input, screen))
 }
 
+/// The editor shows no news while it waits for the second key of a sequence. So such a wait ends, or never begins.
+fn editor() -> Result<Editor<Prompt, DefaultHistory>, ReadlineError> {
+    let config = Config::builder()
+        .keyseq_timeout(Some(ESCAPE_TIMEOUT_MS))
+        .completion_type(CompletionType::List)
+        .completion_show_all_if_ambiguous(true);
+    let mut editor = Editor::with_config(config.build())?;
+    editor.set_helper(Some(Prompt::default()));
+    // The searches, the literal inserts, and the prefix of further commands.
+    for key in ['R', ']', 'V', 'Q', 'X'].map(KeyEvent::ctrl) {
+        editor.bind_sequence(key, Cmd::Noop);
+    }
+    editor.bind_sequence(KeyEvent(KeyCode::Char(']'), Modifiers::CTRL_ALT), Cmd::Noop);
+    Ok(editor)
+}
+
 /// The next entry; `None` if the user leaves. Ctrl-C drops a half-typed one.
-fn read_entry(editor: &mut Editor<Prompt, DefaultHistory>) -> io::Result<Option<String>> {
+fn read_entry(editor: &mut Editor<Prompt, DefaultHistory>, is_plain: bool) -> io::Result<Option<String>> {
     loop {
-        let read = editor.readline("> ");
+        let read = if is_plain { read_plain(editor) } else { editor.readline("> ") };
         let had_text = editor.helper().is_some_and(|prompt| prompt.has_text.take());
         match read {
             Ok(entry) => return Ok(Some(entry)),
             Err(ReadlineError::Interrupted) if had_text => {}
             Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
+            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                write_line(
+                    "nothing was run or sent: that input is not UTF-8. Set your terminal to UTF-8, and type it again.",
+                )?;
+                os::discard_typed(REST_OF_ENTRY)?;
+            }
             Err(error) => return Err(io::Error::other(error)),
         }
     }
+}
+
+/// Reads without a prompt, since news would follow it on its line. Such a terminal doesn't mark a paste, so the lines that
+/// arrive together are one entry.
+fn read_plain(editor: &mut Editor<Prompt, DefaultHistory>) -> Result<String, ReadlineError> {
+    let mut entry = editor.readline("")?;
+    while entry.len() < MAX_LINE_BYTES && os::has_typed_ahead() {
+        entry.extend(["\n", &editor.readline("")?]);
+    }
+    Ok(entry)
 }
 
 /// The history file in the user's state directory; `None` if that directory is unknown or cannot be created.

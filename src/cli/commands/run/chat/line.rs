@@ -251,19 +251,27 @@ pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, St
 /// The number of the first pasted line that follows a `/put` and is no command. Line by line, the key would get a part of
 /// its value, and the room the rest.
 pub(super) fn rest_of_a_value(entry: &str) -> Option<usize> {
-    let is_command = |name: &str| usage(name).is_some();
-    let lines = (1..).zip(entry.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
-    let mut later = lines.skip_while(|(_, line)| !may_begin_a_value(line)).skip(1);
-    later.find(|(_, line)| !name_in(line).is_some_and(is_command)).map(|(number, _)| number)
+    let is_command = |line: &str| name_in(line).is_some_and(|name| usage(name).is_some());
+    let mut lines = (1..).zip(entry.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
+    let mut follows_talk = false;
+    lines.find(|(_, line)| {
+        let begins = may_begin_a_value(line, follows_talk);
+        follows_talk |= !is_command(line);
+        begins
+    })?;
+    lines.find(|(_, line)| !is_command(line)).map(|(number, _)| number)
 }
 
-/// Whether a line is a `/put` in any spelling. Without its slash it may be talk, unless it leaves a quote open.
-fn may_begin_a_value(line: &str) -> bool {
+/// Whether a line stores a value, or is meant to. In the middle of talk, a mere mention of a command isn't, unless it
+/// leaves a quote open. The same goes for a `put` without its slash.
+fn may_begin_a_value(line: &str, follows_talk: bool) -> bool {
+    let leaves_quote_open = line.matches('"').count() % 2 == 1;
     if let Some(name) = name_in(line) {
-        return ["put", "set", "cas"].iter().any(|put| name.eq_ignore_ascii_case(put));
+        let is_put = ["put", "set", "cas"].iter().any(|put| name.eq_ignore_ascii_case(put));
+        return is_put && (!follows_talk || leaves_quote_open || parse(line).is_ok());
     }
     let command = line.strip_prefix("roundtable ").unwrap_or(line);
-    line.matches('"').count() % 2 == 1 && command_in(command, false).is_some_and(|name| name == "put")
+    leaves_quote_open && command_in(command, false).is_some_and(|name| name == "put")
 }
 
 /// The first word after a line's slash.
@@ -479,6 +487,7 @@ mod tests {
             "/put paths '/usr/bin\n/usr/local/bin'",
             "/put code a\n// a comment",
             "/SET key {\n}",
+            "look\n/set key \"BEGIN\nEND\"",
             "put key \"BEGIN\nEND\"",
             "roundtable put key \"BEGIN\nEND\"",
         ] {
@@ -491,6 +500,8 @@ mod tests {
             "put the \"kettle\" on\nand come",
             "hello\n/put k v\n/put k w --if-version 1\n/say done",
             "/get k\nis it right?",
+            "in IRC you type\n/set nick ann\nand it works",
+            "try\n/put\nwithout words",
         ] {
             assert_eq!(rest_of_a_value(entry), None, "{entry}");
         }

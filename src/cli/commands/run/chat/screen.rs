@@ -18,12 +18,18 @@ const QUEUE: usize = 64;
 pub(super) struct Screen {
     /// `None`: plain standard output.
     printer: Option<mpsc::Sender<String>>,
+    is_typed_at: bool,
 }
 
 impl Screen {
     /// Plain lines.
     pub(super) fn plain() -> Self {
-        Self { printer: None }
+        Self { printer: None, is_typed_at: false }
+    }
+
+    /// Plain lines on a terminal that has no prompt.
+    pub(super) fn typed_at() -> Self {
+        Self { printer: None, is_typed_at: true }
     }
 
     /// Lines above the one that the user types.
@@ -32,12 +38,12 @@ impl Screen {
         thread::Builder::new().name("screen".to_owned()).spawn(move || {
             while lines.blocking_recv().is_some_and(|line| printer.print(line + "\n").is_ok()) {}
         })?;
-        Ok(Self { printer: Some(sender) })
+        Ok(Self { printer: Some(sender), is_typed_at: true })
     }
 
     /// Whether the user types on this screen.
     pub(super) fn is_typed_at(&self) -> bool {
-        self.printer.is_some()
+        self.is_typed_at
     }
 
     /// Writes a line, in which no control character has an effect.
