@@ -128,6 +128,8 @@ capabilities! {
         has_files,
         /// The replicas of a new block pass it on to each other.
         passes_blocks,
+        /// A trim gives its list a new version, even if it removes nothing.
+        counts_each_trim,
     }
 }
 

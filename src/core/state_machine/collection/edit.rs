@@ -83,6 +83,11 @@ impl Edits {
         if self.iter().any(|(_, action)| matches!(action, Action::Clear)) { Level::FOUR } else { Level::TWO }
     }
 
+    /// Whether the actions trim a list.
+    fn trims_list(&self) -> bool {
+        self.iter().any(|edit| matches!(edit, (Kind::List, Action::Keep(_))))
+    }
+
     /// Whether the actions may need more memory.
     pub fn may_grow(&self) -> bool {
         self.iter().any(|(_, action)| action.added().is_some())
@@ -406,6 +411,11 @@ pub struct Edited {
 }
 
 impl Edited {
+    /// Counts the trim of a list as a change even if it has removed nothing, as Redis does.
+    pub fn count_trim(&mut self, edits: &Edits) {
+        self.has_changed = self.has_changed || self.exists && self.result.is_ok() && edits.trims_list();
+    }
+
     /// The bytes of the returned strings.
     pub fn bytes(&self) -> usize {
         self.result.as_ref().map_or(0, |returned| returned.strings.len())

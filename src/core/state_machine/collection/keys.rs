@@ -81,7 +81,7 @@ impl StateMachine {
         let old = self.keys.get(key).map(|slot| (slot.large.is_some(), slot.bare()));
         let known = self.precomputed.take_edited(key, old.map(|(_, old)| old.version));
         let (was_large, old) = old.unwrap_or((false, KeySlot::new(&[], version)));
-        let (edited, value) = known.unwrap_or_else(|| {
+        let (mut edited, mut value) = known.unwrap_or_else(|| {
             let collection = self.collection(key);
             if was_large {
                 // Drops the key's reference first: otherwise each change would copy the tree's nodes.
@@ -89,6 +89,13 @@ impl StateMachine {
             }
             collection.edited(edits, was_large)
         });
+        if !edited.has_changed && self.level.counts_each_trim() {
+            edited.count_trim(edits);
+            if let (true, NewValue::Unchanged, Some(slot)) = (edited.has_changed, &value, self.keys.get(key))
+            {
+                value = NewValue::Flat(slot.kind, slot.value.to_vec());
+            }
+        }
         let slot = KeySlot { version: if edited.has_changed { version } else { old.version }, ..old };
         match &value {
             NewValue::Unchanged => {}
@@ -130,7 +137,10 @@ impl StateMachine {
         let mut all = Vec::new();
         let mut bytes = 0;
         for edits in each {
-            let edited = collection.run_all(edits, MAX_RESULT_BYTES);
+            let mut edited = collection.run_all(edits, MAX_RESULT_BYTES);
+            if self.level.counts_each_trim() {
+                edited.count_trim(edits);
+            }
             bytes += edited.bytes();
             if bytes > MAX_RESULT_BYTES && !all.is_empty() {
                 break;

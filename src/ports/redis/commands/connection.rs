@@ -158,7 +158,10 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Planned {
             Reply::OK
         }
         // Nothing is evicted, and no time of the last use is kept.
-        (b"no-evict" | b"no-touch", 1) => Reply::OK,
+        (b"no-evict" | b"no-touch", 1) => match arguments.option().as_deref() {
+            Some(b"on" | b"off") => Reply::OK,
+            _ => return Err(Reply::syntax_error()),
+        },
         _ => {
             let known = ["id", "getname", "info", "setname", "setinfo", "no-evict", "no-touch"];
             return Err(arguments.wrong_subcommand(&word, &known));

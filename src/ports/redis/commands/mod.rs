@@ -156,7 +156,15 @@ pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_us: u64) -> P
     if admitted.is_err() && selects_other(&words, session.selected.database) {
         session.selected.has_failed = true;
     }
-    let command = admitted.map_err(|refusal| refused(session, refusal))?;
+    let command = match admitted {
+        Err(Reply::Error(why)) if is_named(&words, &["exec"]) => {
+            session.queue = None;
+            session.unwatch();
+            let why = why.strip_prefix("ERR ").unwrap_or(&why);
+            return Err(Reply::Error(format!("EXECABORT Transaction discarded because of: {why}")));
+        }
+        admitted => admitted.map_err(|refusal| refused(session, refusal))?,
+    };
     if let Some(queue) = session.queue.as_mut().filter(|_| command.queued != Queued::No) {
         queue.push(words).map_err(|refusal| refused(session, refusal))?;
         return Ok(Plan::Answer(Reply::Status("QUEUED")));

@@ -180,7 +180,7 @@ impl Slot {
         if let Some(remote) = self.remote.as_mut().filter(|_| is_remote) {
             self.local = remote.fetch(kind).map(Box::new);
         }
-        let edited = match (&mut self.local, &mut self.remote) {
+        let mut edited = match (&mut self.local, &mut self.remote) {
             (Some(local), _) => {
                 local.expect_more();
                 local.run_all(edits, MAX_RESULT_BYTES)
@@ -191,6 +191,7 @@ impl Slot {
                 local.insert(Box::new(opened)).run_all(edits, MAX_RESULT_BYTES)
             }
         };
+        edited.count_trim(edits);
         if edited.has_changed && edited.exists {
             self.value.get_or_insert_default();
             self.kind = kind;

@@ -432,3 +432,24 @@ async fn a_scan_goes_on_behind_any_member_while_keys_come_and_go() {
     assert_eq!(found.len(), 6_000);
     assert!(pages > 8, "{pages}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_malformed_exec_ends_its_transaction_and_each_trim_breaks_a_watch() {
+    let client = Net::new().client();
+    let aborted = "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command";
+    converse(&client, &[("multi", "+OK"), ("exec now", aborted), ("set a 1", "+OK")]).await;
+    converse(&client, &[("client no-evict ON", "+OK"), ("client no-evict sometimes", "-ERR syntax error")])
+        .await;
+    let large = format!("rpush large{}", " element".repeat(1000));
+    converse(&client, &[("rpush small a b", ":2"), (&large, ":1000")]).await;
+    for (key, changes) in [("small", true), ("large", true), ("none", false)] {
+        // Alone, and in a transaction that must read the list.
+        for trim in [format!("ltrim {key} 0 -1"), format!("multi\r\nllen {key}\r\nltrim {key} 0 -1\r\nexec")]
+        {
+            let version = async || client.get_any(key.as_bytes()).await.unwrap().map(|entry| entry.version);
+            let before = version().await;
+            answers(&client, None, format!("{trim}\r\n").as_bytes()).await;
+            assert_eq!(version().await != before, changes, "{trim}");
+        }
+    }
+}
