@@ -323,3 +323,20 @@ fn a_watch_gives_its_command_each_edition_of_a_dataset_and_never_a_missing_one()
     lab.has_saved("ten");
     assert_eq!(watch.output().matches("got ").count(), 3);
 }
+
+#[test]
+fn a_subscription_runs_its_command_with_each_message() {
+    let lab = one_node();
+    let show = r#"echo "$ROUNDTABLE_CHANNEL has $(cat)""#;
+    let mut subscriber =
+        lab.begin("subscriber", &["subscribe", "deploys", "--count", "2", "--", "sh", "-c", show]);
+    let ended = within(LIMIT, "two messages arrive", || {
+        lab.output_of(0, &["publish", "deploys", "v2"]);
+        subscriber.try_ended()
+    });
+    assert!(
+        ended.success() && subscriber.output().matches("deploys has v2").count() == 2,
+        "{}",
+        subscriber.output()
+    );
+}
