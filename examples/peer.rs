@@ -10,6 +10,9 @@
 //! others: the count goes on while one is left. With a data directory, it also outlasts them all.
 //!
 //! These lines are commands instead: `/put KEY VALUE`, `/get KEY`, `/lock NAME`, `/unlock NAME` and `/ticket`.
+//!
+//! If most processes crash at once, the others stop serving. `/recover` then shows what is left. If the missing processes
+//! are gone for good, `/recover force` continues with that, and may lose their last writes.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -147,6 +150,11 @@ async fn answer(
         ["/unlock", name] => {
             locks.remove(name).ok_or("you don't hold this lock")?.release().await?;
             format!("{name} is free")
+        }
+        ["/recover"] => client.recovery().examine().await?.to_string(),
+        ["/recover", "force"] => {
+            let report = client.recovery().force().await?;
+            format!("{} partitions recovered, {} still down", report.recovered().len(), report.down().len())
         }
         ["/ticket"] => node.ticket(),
         _ => format!("that was line {}", client.increment("lines", 1).await?),

@@ -331,13 +331,14 @@ pub mod members {
     };
 }
 
-/// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
+/// The state of a swarm, its growth, its upgrades and its recovery: [`Client::view`], [`Client::status`],
+/// [`Client::grow`], [`Client::recovery`].
 pub mod swarm {
     #[doc(inline)]
     pub use roundtable_client::{
         GrowError, KeyPlacement, KeyRule, Level, MemberState, MemberView, MemoryStatus, NodeId, NodeProgram,
-        NodeStatus, ParseIdError, PartitionId, PartitionStatus, StorageStatus, SwarmId, SwarmState,
-        SwarmView, UpgradeError, UpgradeStatus,
+        NodeStatus, ParseIdError, PartitionId, PartitionStatus, RecoveryError, RecoveryReport, StorageStatus,
+        SwarmId, SwarmRecovery, SwarmState, SwarmView, UpgradeError, UpgradeStatus,
     };
 }
 

@@ -110,6 +110,7 @@ pub mod api {
     pub use crate::signal::{hangup_signal, shutdown_signal};
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
 
+    pub use crate::recovery::{RecoveryError, RecoveryReport, SwarmRecovery};
     pub use roundtable_core::access::{Grant, Rights, Secret, SecretError, TicketId};
     pub use roundtable_core::batch::compute::{
         AllValues, Limits, PairSink, Program, ProgramError, ProgramName, ProgramNameError, RecordSink, Value,

@@ -4,6 +4,7 @@
 //! [`Survey`]. A finding must hold for [`WATCHED`], so that a failover does not count as a loss. It never touches a
 //! partition while there is a sign that a majority of it may be alive where this process cannot see it.
 
+mod calls;
 mod report;
 mod survey;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
+pub use calls::{RecoveryReport, SwarmRecovery};
 pub use survey::{Findings, Outage, Remains, Survey};
 
 use crate::handle::{Client, Error};
@@ -36,13 +38,23 @@ const RECOVERED_AT_ONCE: usize = 16;
 
 /// Why a recovery has ended early.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum RecoveryError {
+    /// A chosen partition doesn't exist. Nothing was changed.
     #[error("no partition {wrong}: they are numbered 0 to {last}")]
-    NoPartition { wrong: PartitionId, last: u32 },
-    #[error("the swarm has grown meanwhile; run `roundtable recover` again")]
+    NoPartition {
+        /// That partition.
+        wrong: PartitionId,
+        /// The highest number.
+        last: u32,
+    },
+    /// The partitions have other numbers by now.
+    #[error("the swarm has grown meanwhile; begin the recovery again")]
     HasGrown,
-    #[error("the swarm dissolved into another one meanwhile; run `roundtable recover` again")]
+    /// The client is in another swarm by now.
+    #[error("the swarm dissolved into another one meanwhile; begin the recovery again")]
     Dissolved,
+    /// No node responded.
     #[error(transparent)]
     Client(#[from] Error),
 }
@@ -77,6 +89,8 @@ impl Action {
 pub enum Progress {
     /// It begins to watch so many partitions without a quorum.
     Watching(usize),
+    /// It has found out what is left, and will recover so many partitions.
+    Examined { survey: Box<Survey>, findings: Findings, asked: usize },
     /// A node has answered the request to recover a partition.
     Answered(Action, Result<(), Error>),
 }

@@ -15,7 +15,9 @@ use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::Error;
-use roundtable_client::recovery::{Action, Findings, Outage, Progress, Recovery, RecoveryError, WATCHED};
+use roundtable_client::recovery::{
+    Action, Findings, Outage, Progress, RecoveryError, RecoveryReport, WATCHED,
+};
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
@@ -48,27 +50,22 @@ pub(crate) struct Recover {
 impl Command for Recover {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        roundtable_client::report::names::learn(&session.client).await;
-        let selected = self.partitions.iter().copied().map(PartitionId).collect();
-        let mut recovery = Recovery::new(session.client.clone(), selected).await.map_err(failure)?;
+        let recovery = session.client.recovery().partitions(self.partitions.iter().copied().map(PartitionId));
+        let recovery = if self.abandon_lost { recovery.abandon_lost() } else { recovery };
         let mut reporter = Reporter { output, asked: 0, answered: 0, refused: 0, written: Ok(()) };
-        let (survey, findings) = recovery.examine(&mut |it| reporter.report(it)).await.map_err(failure)?;
-        output.answer(|| survey.text(&findings), || survey.json(&findings))?;
-        if findings.is_empty() {
+        let report = recovery.run(self.force, &mut |it| reporter.report(it)).await.map_err(failure)?;
+        reporter.written?;
+        let serves = !report.recovered().is_empty();
+        let RecoveryReport { before, asked, after, .. } = report;
+        if before.is_empty() {
             if self.locks.skip_lock_delay {
                 self.locks.settle(&session.client).await?;
             }
             return Ok(());
         }
-        let actions = Action::all_for(&findings, self.abandon_lost);
-        if actions.is_empty() || !self.force {
-            return Err(Failure::new(Code::NoQuorum, self.what_next(&findings)));
+        if asked.is_empty() {
+            return Err(Failure::new(Code::NoQuorum, self.what_next(&before)));
         }
-        let asked: BTreeSet<PartitionId> = actions.iter().map(|action| action.partition).collect();
-        reporter.asked = asked.len();
-        let after = recovery.carry_out(actions, &mut |it| reporter.report(it)).await.map_err(failure)?;
-        reporter.written?;
-        let serves = asked.iter().any(|partition| !after.contains_key(partition));
         let delay = if serves { self.locks.settle(&session.client).await } else { Ok(None) };
         conclude(&asked, reporter.refused, &after, delay.as_ref().ok().copied().flatten(), output)?;
         delay.map(drop)
@@ -78,8 +75,8 @@ impl Command for Recover {
 fn failure(error: RecoveryError) -> Failure {
     match error {
         RecoveryError::NoPartition { .. } => Failure::new(Code::Usage, error.to_string()),
-        RecoveryError::HasGrown | RecoveryError::Dissolved => Failure::other(error.to_string()),
         RecoveryError::Client(error) => error.into(),
+        _ => Failure::other(error.to_string()),
     }
 }
 
@@ -117,6 +114,10 @@ impl Reporter {
                 units::partitions(count),
                 units::duration(WATCHED)
             )),
+            Progress::Examined { survey, findings, asked } => {
+                self.asked = asked;
+                self.written = self.output.answer(|| survey.text(&findings), || survey.json(&findings));
+            }
             Progress::Answered(action, result) => self.answer(action, &result),
         }
     }
