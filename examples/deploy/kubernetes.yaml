@@ -20,6 +20,16 @@ spec:
     - { name: swarm, port: 7400 }
     - { name: http, port: 7480 }
 ---
+# For HTTP clients. It leads only to pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: roundtable-clients
+spec:
+  selector: { app: roundtable }
+  ports:
+    - { name: http, port: 7480 }
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -67,9 +77,9 @@ spec:
             - name: NAMESPACE
               valueFrom:
                 fieldRef: { fieldPath: metadata.namespace }
-            # The HTTP port answers only to names that it knows: those of the Service.
+            # The HTTP port answers only to names that it knows: those of the Services.
             - name: ROUNDTABLE_HTTP_HOST
-              value: roundtable,roundtable.$(NAMESPACE),roundtable.$(NAMESPACE).svc,roundtable.$(NAMESPACE).svc.cluster.local
+              value: roundtable,roundtable.$(NAMESPACE),roundtable.$(NAMESPACE).svc,roundtable.$(NAMESPACE).svc.cluster.local,roundtable-clients,roundtable-clients.$(NAMESPACE),roundtable-clients.$(NAMESPACE).svc,roundtable-clients.$(NAMESPACE).svc.cluster.local
           ports:
             - { name: swarm, containerPort: 7400 }
             - { name: http, containerPort: 7480 }

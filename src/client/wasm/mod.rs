@@ -114,6 +114,7 @@ impl Runtime {
             .epoch_interruption(true)
             // The results of a program must not depend on the processor.
             .relaxed_simd_deterministic(true)
+            .cranelift_nan_canonicalization(true)
             .wasm_backtrace_max_frames(None)
             .generate_address_map(false);
         let engine = Engine::new(&config).map_err(|error| Unsupported(format!("{error:#}")))?;

@@ -189,7 +189,7 @@ impl Journal {
     /// If the sync fails.
     pub async fn sync(&self) -> io::Result<()> {
         let file = Arc::clone(&self.file);
-        spawn_blocking(move || file.sync_data()).await?
+        spawn_blocking(move || roundtable_core::os::or_plain_sync(&file, file.sync_data())).await?
     }
 
     pub(super) fn has_result(&self, record: usize) -> bool {
