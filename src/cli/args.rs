@@ -98,6 +98,7 @@ const UNLISTED: &[Entry] = &[
     command::<operate::grow::Grow>("grow"),
     command::<operate::policy::Remove>("remove"),
     command::<operate::policy::Replicas>("replicas"),
+    command::<operate::label::Label>("label"),
     command::<operate::verify::Verify>("verify"),
     command::<operate::reinstate::Reinstate>("reinstate"),
     command::<help::version::Version>("version"),

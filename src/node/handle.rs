@@ -128,6 +128,7 @@ impl Node {
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
         let client = new_client(parts.rpc.clone());
+        parts.rpc.services.cache_hits.get_or_init(|| client.cache_hits());
         if !parts.owns_process {
             client.watch_runtime();
         }

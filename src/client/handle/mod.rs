@@ -176,6 +176,8 @@ pub(crate) struct ClientState {
     pub(crate) home_clocks: Mutex<transactions::HomeClocks>,
     pub(crate) contended: transactions::ContendedKeys,
     pub(crate) pools: shards::KnownPools,
+    /// The reads that any of its caches has answered.
+    pub(crate) cache_hits: Arc<std::sync::atomic::AtomicU64>,
 }
 
 impl ClientState {
@@ -191,6 +193,7 @@ impl ClientState {
             clock,
             keeper,
             releases: locks::Releases::default(),
+            cache_hits: Arc::default(),
             subscribers: Mutex::default(),
             publishes_at: Mutex::default(),
             home_clocks: Mutex::default(),

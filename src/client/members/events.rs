@@ -11,7 +11,7 @@ use roundtable_core::wire::{MemberInfo, MemberList, Presence};
 pub enum MemberEvent {
     /// The members at the start: the first event.
     Listed(Vec<MemberInfo>),
-    /// A member is new, or has restarted with the labels that the watch asks for.
+    /// A member is new, or has got the labels that the watch asks for.
     Joined(MemberInfo),
     /// A member has announced its stop.
     Stopped(MemberInfo),
@@ -19,7 +19,7 @@ pub enum MemberEvent {
     Died(MemberInfo),
     /// A member that had stopped or died is back.
     Returned(MemberInfo),
-    /// A member has left for good, or has restarted without the labels that the watch asks for.
+    /// A member has left for good, or has lost the labels that the watch asks for.
     Left(MemberInfo),
     /// A living member has another name, other addresses or other labels.
     Updated(MemberInfo),

@@ -20,7 +20,8 @@ use newest::NewestList;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{
-    ListMembers, Listed as _, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc, View,
+    ChangeLabels, Labels, ListMembers, Listed as _, MemberInfo, MemberList, NodeResponse, Presence, Refusal,
+    Response, Rpc, View,
 };
 use tracing::warn;
 
@@ -45,6 +46,23 @@ impl<R: Rpc> Client<R> {
     /// ```
     pub fn members(&self) -> Members {
         Members { client: self.erased(), labels: Vec::new() }
+    }
+
+    /// Gives a running member these labels, and keeps its others. Returns all that it has then. The change lasts until
+    /// that member stops, and needs admin rights.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the labels would be too long together. [`Error::Unknown`]: they may have changed.
+    pub async fn set_labels(&self, node: NodeId, labels: Labels) -> Result<Labels, Error> {
+        self.ask(node, ChangeLabels { set: labels, unset: Vec::new() }).await
+    }
+
+    /// Takes a label from a running member, if it has it. Otherwise as [`set_labels`](Self::set_labels).
+    ///
+    /// # Errors
+    /// [`Error::Unknown`]: the label may be gone.
+    pub async fn remove_label(&self, node: NodeId, name: &str) -> Result<Labels, Error> {
+        self.ask(node, ChangeLabels { set: Labels::default(), unset: vec![name.to_owned()] }).await
     }
 }
 

@@ -92,6 +92,7 @@ impl Rights {
                 | NodeRequest::GetStartPhase(_)
                 | NodeRequest::GetVerification(_)
                 | NodeRequest::GetLoad(_)
+                | NodeRequest::CountCacheHits(_)
                 | NodeRequest::CountBlocks(_)
                 | NodeRequest::GetLineage(_)
                 | NodeRequest::Status(_)

@@ -176,7 +176,7 @@ impl NodeBuilder {
     }
 
     /// Adds a label, by which [`Client::members`](crate::Client::members) finds this node; repeatable. [`Labels`] says what
-    /// is allowed. Labels hold until the node stops.
+    /// is allowed. [`Client::set_labels`](crate::Client::set_labels) changes them while the node runs.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.push((name.into(), value.into()));
         self

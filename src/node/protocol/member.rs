@@ -9,9 +9,9 @@ use roundtable_core::level::Level;
 use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemberList, MemoryStatus, NodeLoad,
-    NodeMetrics, NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase, StorageStatus,
-    SwarmState, SwarmView, Verification,
+    ChangeLabels, Description, Diagnosis, ExportCopy, Labels, MAX_SHOWN_MEMBERS, Member, MemberList,
+    MemoryStatus, NodeLoad, NodeMetrics, NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase,
+    StorageStatus, SwarmState, SwarmView, Verification,
 };
 
 impl Member for Core {
@@ -170,6 +170,16 @@ impl Member for Core {
             Stage::Serving(swarm) if !swarm.is_undecided() => Ok(swarm.member_list(now)),
             _ => Err(Refusal::NotServing),
         }
+    }
+
+    fn change_labels(&mut self, change: &ChangeLabels, now: Timestamp) -> Result<Labels, Refusal> {
+        let Stage::Serving(swarm) = &mut self.stage else { return Err(Refusal::NotServing) };
+        let labels = change.applied_to(&self.config.labels)?;
+        if labels != self.config.labels {
+            swarm.set_labels(&labels, now)?;
+            self.config.labels = labels.clone();
+        }
+        Ok(labels)
     }
 
     fn start_phase(&self) -> Result<StartPhase, Refusal> {

@@ -59,6 +59,7 @@ fn act(request: &Request, is_from_member: bool) -> Option<String> {
         Request::Node(NodeRequest::Leave(_)) => "let this node leave".to_owned(),
         Request::Node(NodeRequest::Discard(_)) => "let this node leave, even if data is lost".to_owned(),
         Request::Node(NodeRequest::Stop(_)) => "stop this node".to_owned(),
+        Request::Node(NodeRequest::ChangeLabels(_)) => "change the labels of this node".to_owned(),
         Request::Node(NodeRequest::Reinstate(_)) => {
             "serve again, after this node gave way to a twin".to_owned()
         }

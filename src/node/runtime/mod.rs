@@ -466,6 +466,7 @@ impl Runtime {
                 }
             }
             Request::Node(NodeRequest::DialBack(DialBack { node })) => self.dial_back(node, respond, now),
+            Request::Node(NodeRequest::CountCacheHits(_)) => respond.send(self.rpc.services.cache_hits()),
             Request::Node(NodeRequest::GetLineage(_)) => respond.send(self.lineage_response()),
             Request::Node(NodeRequest::AddLineage(request)) => respond.send(self.add_lineage(&request)),
             Request::Access(request) => self.serve_access(*request, respond),

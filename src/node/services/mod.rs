@@ -12,7 +12,8 @@ mod shards;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::{FutureExt as _, TryFutureExt as _};
 use tokio::sync::oneshot;
@@ -31,7 +32,7 @@ use roundtable_client::Client;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
 use roundtable_core::storage::BlockStore;
-use roundtable_core::wire::{NodeRequest, Request, Response, RpcError};
+use roundtable_core::wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
 
 /// The services of one node.
 #[derive(Debug)]
@@ -41,6 +42,8 @@ pub(crate) struct Services {
     pub(crate) mailboxes: Arc<Mailboxes>,
     pub(crate) shards: ShardQueues,
     pub(crate) invitations: Arc<InvitationService>,
+    /// The counter of the node's own clients.
+    pub(crate) cache_hits: OnceLock<Arc<AtomicU64>>,
 }
 
 /// What the worker of a node needs to start.
@@ -75,8 +78,15 @@ impl Services {
             mailboxes: Arc::default(),
             shards: ShardQueues::default(),
             invitations: Arc::default(),
+            cache_hits: OnceLock::new(),
         };
         (Arc::new(services), assignments)
+    }
+
+    /// The response to a request for the number of cache hits.
+    pub(crate) fn cache_hits(&self) -> Response {
+        let hits = self.cache_hits.get().map_or(0, |hits| hits.load(Ordering::Relaxed));
+        Response::Node(NodeResponse::CountCacheHits(hits))
     }
 
     /// Starts the background tasks, which run until `stop`. Each that needs a client gets its own.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod grow;
+pub(crate) mod label;
 mod lock_delay;
 pub(crate) mod maintenance;
 pub(crate) mod policy;

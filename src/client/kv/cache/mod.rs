@@ -5,6 +5,7 @@
 mod keys;
 mod leases;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -185,6 +186,12 @@ impl<R: Rpc> Client<R> {
         cache.map_or_default(|cache| CacheStats { bytes: cache.keys.bytes(), ..cache.stats })
     }
 
+    /// Counts the hits of the caches of all clients that share this one's session.
+    #[doc(hidden)]
+    pub fn cache_hits(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.shared.cache_hits)
+    }
+
     /// The cache that may answer for this key.
     pub(crate) fn cache_for(&self, name: &[u8]) -> Option<&SharedCache> {
         self.options.cache.as_ref().filter(|_| {
@@ -208,7 +215,10 @@ impl<R: Rpc> Client<R> {
             self.spawn(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node));
         }
         let asking = match lookup {
-            CacheLookup::Hit(entry) => return Ok(entry),
+            CacheLookup::Hit(entry) => {
+                self.shared.cache_hits.fetch_add(1, Ordering::Relaxed);
+                return Ok(entry);
+            }
             CacheLookup::Ask(query) => Some(query),
             CacheLookup::Plain => None,
         };

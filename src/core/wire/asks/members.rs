@@ -5,10 +5,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
-use super::{Ask, Labels, MAX_SHOWN_MEMBERS, Member, NodeName};
+use super::{Ask, Labels, MAX_LABELS_BYTES, MAX_SHOWN_MEMBERS, Member, NodeName};
 use crate::codec::{at_most, encode};
 use crate::gossip::MAX_ADDRESSES;
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -44,6 +45,38 @@ impl Ask for ListMembers {
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<MemberList, Refusal> {
         member.members(now)
+    }
+}
+
+/// Change the labels of the node. It responds with all that it has then.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeLabels {
+    /// The labels to add or replace.
+    pub set: Labels,
+    /// The names of those to remove first.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_LABELS_BYTES>")]
+    pub unset: Vec<String>,
+}
+
+impl ChangeLabels {
+    /// The labels after the change.
+    ///
+    /// # Errors
+    /// If they are too long together.
+    pub fn applied_to(&self, labels: &Labels) -> Result<Labels, Refusal> {
+        let stays = |name: &str| self.set.get(name).is_none() && !self.unset.iter().any(|it| it == name);
+        Labels::new(labels.iter().filter(|(name, _)| stays(name)).chain(self.set.iter()))
+            .map_err(|error| Refusal::BadRequest(error.to_string()))
+    }
+}
+
+impl Ask for ChangeLabels {
+    type Answer = Labels;
+    const CHANGES: bool = true;
+    const LEVEL: Level = Level::SEVEN;
+
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Labels, Refusal> {
+        member.change_labels(&self, now)
     }
 }
 

@@ -27,6 +27,20 @@ impl Ask for Metrics {
     }
 }
 
+/// Ask how many reads the caches of the node's own clients have answered since its start, such as those of its ports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountCacheHits;
+
+impl Ask for CountCacheHits {
+    type Answer = u64;
+    const LEVEL: crate::level::Level = crate::level::Level::SEVEN;
+
+    /// Only a node's runtime knows its clients.
+    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<u64, Refusal> {
+        Ok(0)
+    }
+}
+
 /// What a node has counted since its start, with its status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeMetrics {

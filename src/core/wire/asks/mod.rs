@@ -163,6 +163,14 @@ pub trait Member {
         Err(Refusal::NotServing)
     }
 
+    /// Changes the node's labels, and returns them.
+    ///
+    /// # Errors
+    /// If the node has no swarm, or the labels are too long.
+    fn change_labels(&mut self, _change: &ChangeLabels, _now: Timestamp) -> Result<Labels, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
     /// How far the node has come since its start.
     ///
     /// # Errors
@@ -373,4 +381,8 @@ requests! {
     lineage::AddLineage,
     /// Serve again, although the node has given way to a twin.
     diagnose::Reinstate,
+    /// Change the node's labels.
+    members::ChangeLabels,
+    /// How many reads the caches of the node's own clients have answered.
+    metrics::CountCacheHits,
 }

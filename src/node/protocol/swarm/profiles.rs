@@ -14,7 +14,7 @@ use roundtable_core::ring::Hosts;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile,
+    Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile, Refusal,
 };
 use roundtable_net::is_loopback;
 
@@ -116,6 +116,17 @@ impl JoinedSwarm {
             }
             self.note_profile(node, said);
         }
+    }
+
+    /// Gives this node other labels. They belong to an incarnation, so it takes a new one.
+    pub(crate) fn set_labels(&mut self, labels: &Labels, now: Timestamp) -> Result<(), Refusal> {
+        let me = self.members.get(self.me).filter(|me| me.state.is_present());
+        let start = me.ok_or(Refusal::NotServing)?.incarnation;
+        self.members.gossip_mut().outbid_earlier_run(start, now);
+        self.profiles.known.remove(&self.me);
+        self.profiles.known.extend(Profiles::new(self.me, start, labels).known);
+        self.follow_incarnation();
+        Ok(())
     }
 
     fn note_profile(&mut self, node: NodeId, profile: Profile) {

@@ -98,3 +98,28 @@ fn the_loopback_address_of_another_machine_is_no_host() {
     let line = watch.says("\thidden..", LIMIT);
     assert_eq!(line.split('\t').nth(3), Some(""), "{line}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_running_member_loses_and_regains_a_label_and_other_members_see_it() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "4"]);
+    lab.up_with(1, &["--name", "web", "--label", "role=web"]);
+    lab.up_with(2, &[]);
+    lab.settled();
+    let address = lab.addresses().remove(0);
+    let mut watch = lab.begin("watch", &["members", "--label", "role=web", "--watch", "--server", &address]);
+    watch.says("listed\tweb", LIMIT);
+    for (change, event) in [
+        (&["--unset", "role"][..], "left\tweb"),
+        (&["--set", "role=web"], "joined\tweb"),
+        (&["--set", "rack=7", "--set", "role=web"], "rack=7,role=web"),
+    ] {
+        lab.output_of(0, &[&["label", "web"], change].concat());
+        watch.says(event, LIMIT);
+    }
+    let refused = lab.cli(0, &["label", "web", "--set", &format!("long={}", "x".repeat(500))]);
+    assert!(refused.code == Some(1) && refused.err.contains("512 bytes"), "{refused:?}");
+    assert_eq!(watch.output().lines().count(), 4, "{}", watch.output());
+    lab.settled();
+}
