@@ -151,6 +151,24 @@ impl Checkup {
         own.replicas.iter().filter(|replica| !is_served(replica)).count()
     }
 
+    /// How many partitions have no leader, and too few voters that answer to elect one.
+    pub fn partitions_down(&self) -> usize {
+        let held = Replicas::by_partition(&self.statuses);
+        let answers = |node| self.statuses.iter().any(|status| status.node == node);
+        let is_down = |(number, leader): &(u32, &Option<NodeId>)| match held.get(&PartitionId(*number)) {
+            Some(replicas) => !replicas.is_served() && !replicas.quorum().is_met_by(answers),
+            None => leader.is_none(),
+        };
+        if self.asked == Asked::All { (0..).zip(&self.view.leaders).filter(is_down).count() } else { 0 }
+    }
+
+    /// The voters that are far behind, although a partition needs them for each write.
+    pub fn awaited_voters(&self) -> BTreeSet<NodeId> {
+        let votes = self.votes();
+        let led = (0..self.view.partitions).filter_map(|number| votes.of(PartitionId(number)));
+        led.filter(|it| !it.quorum.is_met_by(|voter| it.counts(voter))).flat_map(|it| it.behind).collect()
+    }
+
     /// What is known of partitions that have no quorum.
     pub fn quorum_loss(&self) -> QuorumLoss<'_> {
         let Self { view, statuses, layout, diagnosis, .. } = self;

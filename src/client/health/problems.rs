@@ -284,16 +284,20 @@ impl Checkup {
             1 => "start it again",
             _ => "start them again",
         };
-        let advice = if matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_))) {
-            start.to_owned()
-        } else {
-            format!("{start}. If {which} is gone for good, run `roundtable remove {removed}`")
-        };
+        let advice =
+            if matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_))) || self.partitions_down() > 0 {
+                start.to_owned()
+            } else {
+                format!("{start}. If {which} is gone for good, run `roundtable remove {removed}`")
+            };
         Some(Problem::new(ProblemKind::Missing, text, &advice))
     }
 
     fn apart(&self) -> Option<Problem> {
-        let pairs = unlinked(&self.view, &self.statuses);
+        // A member that nobody reaches has just ended, and gossip will soon say so.
+        let runs = |node: &NodeId| self.statuses.iter().any(|it| it.node == *node || it.links.contains(node));
+        let mut pairs = unlinked(&self.view, &self.statuses);
+        pairs.retain(|pair| self.asked != Asked::All || pair.iter().all(runs));
         let [one, other] = pairs.first()?;
         let more = if pairs.len() > 1 { format!(" ({} such pairs)", pairs.len()) } else { String::new() };
         Some(Problem::new(

@@ -185,7 +185,13 @@ pub(super) async fn delete_prefix(
 }
 
 /// Where a key is on the ring, which members hold it, and its value.
-pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
+pub(super) async fn location(
+    client: &Client,
+    key: Option<Vec<u8>>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let key =
+        &key.or_else(|| parameters.bytes("key")).ok_or_else(|| Problem::bad_request("give a `key`"))?[..];
     parameters.finish()?;
     let view = client.view().await?;
     let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)

@@ -47,13 +47,17 @@ pub(super) enum Resource {
     Key(Vec<u8>),
     Registration(Vec<u8>),
     Transaction,
-    Location(Vec<u8>),
+    /// `None`: a parameter has the key.
+    Location(Option<Vec<u8>>),
     Watch,
     Locks,
     Lock(Vec<u8>),
     Datasets,
     Dataset(Vec<u8>),
-    Shard { pool: Vec<u8>, key: Vec<u8> },
+    Shard {
+        pool: Vec<u8>,
+        key: Vec<u8>,
+    },
     PoolMetrics(Vec<u8>),
 }
 
@@ -64,7 +68,7 @@ impl Resource {
             ("/v1/kv/", Self::Key as fn(Vec<u8>) -> Self),
             ("/v1/registrations/", Self::Registration),
             ("/metrics/pools/", Self::PoolMetrics),
-            ("/v1/where/", Self::Location),
+            ("/v1/where/", |key| Self::Location(Some(key))),
             ("/v1/locks/", Self::Lock),
             ("/v1/datasets/", Self::Dataset),
         ];
@@ -89,6 +93,7 @@ impl Resource {
             "/v1/members/events" => Self::MemberEvents,
             "/v1/kv" => Self::Keys,
             "/v1/txn" => Self::Transaction,
+            "/v1/where" => Self::Location(None),
             "/v1/watch" => Self::Watch,
             "/v1/locks" => Self::Locks,
             "/v1/datasets" => Self::Datasets,
@@ -238,7 +243,7 @@ async fn routed(
         }
         Resource::Registration(key) => registrations::release(client, key, parameters).await,
         Resource::Transaction => transactions::run(client, parameters, body).await,
-        Resource::Location(key) => keys::location(client, &key, parameters).await,
+        Resource::Location(key) => keys::location(client, key, parameters).await,
         Resource::Watch => watch::follow(site, connection, bearer, parameters),
         Resource::PoolMetrics(pool) => shards::counted(client, &pool, parameters).await,
         Resource::Shard { pool, key } => shards::request(client, &pool, &key, parameters, body).await,
@@ -317,7 +322,7 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 22] = [
+    const PATHS: [&str; 23] = [
         "/",
         "/livez",
         "/metrics",
@@ -339,6 +344,7 @@ mod tests {
         "/v1/token",
         "/v1/txn",
         "/v1/watch",
+        "/v1/where",
         "/v1/where/{key}",
     ];
 

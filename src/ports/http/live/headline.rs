@@ -13,7 +13,7 @@ use roundtable_core::id::NodeId;
 
 /// A level (`good`, `care` or `bad`), and a sentence. `silent` are the voters that have not answered.
 pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
-    let (level, sentence) = of_verdict(checkup, silent);
+    let (level, sentence) = of_outage(checkup, silent).unwrap_or_else(|| of_verdict(checkup, silent));
     let is_grave = |kind| {
         matches!(
             kind,
@@ -33,8 +33,9 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
     match checkup.partitions_without_room() {
         _ if level == "bad" => (level, sentence),
         0 if problem.kind == ProblemKind::LostDataset => ("bad", problem.text),
+        0 if let Some(sentence) = of_memory(checkup) => ("bad", sentence),
         // The verdict may warn against a stop.
-        0 if level == "care" && matches!(problem.kind, ProblemKind::Memory | ProblemKind::Blocks) => {
+        0 if level == "care" && problem.kind == ProblemKind::Blocks => {
             (level, format!("{sentence}. Also, {}", problem.text))
         }
         0 => ("care", format!("Working, but {}", problem.text)),
@@ -42,17 +43,45 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
     }
 }
 
+/// The sentence if requests fail or hang, although gossip may not have declared any member dead.
+fn of_outage(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> Option<(&'static str, String)> {
+    let keys = |count: usize| if count < checkup.view.partitions as usize { "Some keys" } else { "Keys" };
+    let (count, why) = match (checkup.health().node, checkup.partitions_down()) {
+        (MayStop::Needed(Obstacle::NoQuorum(count)), _) => (count, checkup.quorum_loss().advice()),
+        (_, count @ 1..) if silent.is_empty() => (count, "their nodes do not answer".to_owned()),
+        (_, count @ 1..) => (count, said_of(silent, ["does not answer", "do not answer"])),
+        (_, 0) => {
+            let awaited = Some(checkup.awaited_voters()).filter(|nodes| !nodes.is_empty())?;
+            let who = said_of(&awaited, ["has caught up", "have caught up"]);
+            return Some(("bad", format!("Writes wait until {who}")));
+        }
+    };
+    let verb = if count == 1 { "has" } else { "have" };
+    let lost = format!("{} {verb} no quorum", partitions(count));
+    Some(("bad", format!("{} can't be read or written. {lost}: {why}", keys(count))))
+}
+
+/// The sentence if partitions refuse new keys, because a node with a replica has reached its memory limit.
+fn of_memory(checkup: &Checkup) -> Option<String> {
+    let full = || checkup.statuses.iter().filter(|status| status.memory.full);
+    let held: BTreeSet<_> =
+        full().flat_map(|status| &status.replicas).map(|replica| replica.partition).collect();
+    let which = match held.len() {
+        0 => return None,
+        count if count < checkup.view.partitions as usize => format!(" in {}", partitions(count)),
+        _ => String::new(),
+    };
+    Some(format!("No new keys{which}: the memory of {} is full", named(&full().map(|it| it.node).collect())))
+}
+
 /// The sentence that says whether a node may stop.
 fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
     let health = checkup.health();
-    let missing = (!silent.is_empty()).then(|| named(silent));
+    let of_silent = |verbs| (!silent.is_empty()).then(|| said_of(silent, verbs));
     match health.node.clone() {
         MayStop::Any(_) => healthy(&health),
         MayStop::OnlyOne(_) => ("care", format!("Working: {}", health.node.text())),
-        MayStop::Needed(Obstacle::NoQuorum(count)) => {
-            let verb = if count == 1 { "has" } else { "have" };
-            ("bad", format!("{} {verb} no quorum: {}", partitions(count), checkup.quorum_loss().advice()))
-        }
+        MayStop::Needed(Obstacle::NoQuorum(_)) => ("bad", health.node.text()),
         MayStop::Needed(Obstacle::Few(1, which)) => {
             ("care", format!("Working, but there is only one node{which}: with three, any one may stop"))
         }
@@ -87,8 +116,7 @@ fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, St
         }
         // Without a missing node, a replica is damaged or doesn't hear its leader.
         MayStop::Needed(Obstacle::Missing(_, nodes)) => {
-            let why =
-                missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
+            let why = of_silent(["is missing", "are missing"]).unwrap_or_else(|| format!("see {nodes}"));
             ("care", format!("Working, but do not stop another node: {why}"))
         }
         MayStop::Needed(Obstacle::Differing(count)) => {
@@ -96,8 +124,14 @@ fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, St
         }
         MayStop::Unasked => ("care", MayStop::Unasked.text()),
         MayStop::Unknown(nodes) => {
-            let missing = missing.unwrap_or(nodes);
-            ("care", format!("Do not stop a node now: {missing} does not answer"))
+            let why = of_silent(["does not answer", "do not answer"]);
+            (
+                "care",
+                format!(
+                    "Do not stop a node now: {}",
+                    why.unwrap_or_else(|| format!("no answer from {nodes}"))
+                ),
+            )
         }
     }
 }
@@ -121,6 +155,11 @@ fn healthy(health: &Health) -> (&'static str, String) {
         Some(warning) => ("care", format!("Any {may_stop} may stop, but there is {warning}")),
         None => ("good", format!("Healthy: any {may_stop} may stop now")),
     }
+}
+
+/// Nodes by their names, and the form of a verb for one or for several.
+fn said_of(nodes: &BTreeSet<NodeId>, [of_one, of_several]: [&str; 2]) -> String {
+    format!("{} {}", named(nodes), if nodes.len() == 1 { of_one } else { of_several })
 }
 
 /// Nodes by their names. Their rows on the page say more.

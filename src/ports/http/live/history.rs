@@ -1,6 +1,6 @@
 //! What only shows over time: events, and requests a second.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use serde::Serialize;
 
@@ -12,17 +12,17 @@ use roundtable_core::wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, Request
 
 /// Events that are kept.
 const MAX_EVENTS: usize = 100;
-/// Points of the graphs that are kept: one a second.
+/// How long the points of the graphs are kept, and the most of them.
+const SHOWN_MS: u64 = 120_000;
 const MAX_POINTS: usize = 120;
-
-/// After a longer time without a look, the graphs begin again.
+/// A longer time without a look gets no point.
 const MAX_GAP_MS: u64 = 5_000;
 
 /// What earlier looks at the swarm have shown.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The members in the order in which they were first seen, with their last state.
-    members: Vec<(NodeId, &'static str)>,
+    /// Each member's number, which it keeps, and its last state.
+    members: VecMap<NodeId, (usize, &'static str)>,
     /// The number of partitions, and their leaders.
     partitions: u32,
     leaders: VecMap<PartitionId, NodeId>,
@@ -48,6 +48,8 @@ pub(super) struct Point {
     /// Requests a second.
     reads: u64,
     writes: u64,
+    /// Attempts that were refused, or have an unknown outcome.
+    failures: u64,
     p50_us: Option<u64>,
     p99_us: Option<u64>,
 }
@@ -57,12 +59,15 @@ pub(super) struct Point {
 struct Counts {
     reads: u64,
     writes: u64,
+    failures: u64,
+    /// `None`: the member has not told.
+    cache_hits: Option<u64>,
     latencies: [u64; LATENCY_BOUNDS_US.len() + 1],
 }
 
 impl Counts {
-    fn of(metrics: &NodeMetrics) -> Self {
-        let mut counts = Self::default();
+    fn of(metrics: &NodeMetrics, cache_hits: Option<u64>) -> Self {
+        let mut counts = Self { cache_hits, ..Self::default() };
         for requests in &metrics.requests {
             let answered = requests.outcomes[RequestOutcome::Ok as usize]
                 + requests.outcomes[RequestOutcome::Conflict as usize];
@@ -72,6 +77,8 @@ impl Counts {
                 // A watch is answered when something changes, however long that takes. And most lists are for this page.
                 RequestKind::Watch | RequestKind::List | RequestKind::Other => continue,
             }
+            counts.failures += requests.outcomes[RequestOutcome::Refused as usize]
+                + requests.outcomes[RequestOutcome::Unknown as usize];
             for (sum, bucket) in counts.latencies.iter_mut().zip(requests.latency.buckets) {
                 *sum += bucket;
             }
@@ -86,7 +93,13 @@ impl Counts {
         for (now, before) in latencies.iter_mut().zip(before.latencies) {
             *now = less(*now, before);
         }
-        Self { reads: less(self.reads, before.reads), writes: less(self.writes, before.writes), latencies }
+        Self {
+            reads: less(self.reads, before.reads),
+            writes: less(self.writes, before.writes),
+            failures: less(self.failures, before.failures),
+            cache_hits: self.cache_hits.zip(before.cache_hits).map(|(now, before)| less(now, before)),
+            latencies,
+        }
     }
 }
 
@@ -101,11 +114,12 @@ impl History {
         }
         for member in &view.members {
             let state = details.standing(member);
-            let known = self.members.iter_mut().find(|(node, _)| *node == member.node);
-            let before = if let Some((_, known)) = known {
+            let before = if let Some((_, known)) = self.members.get_mut(&member.node) {
                 Some(std::mem::replace(known, state))
             } else {
-                self.members.push((member.node, state));
+                let taken: BTreeSet<usize> = self.members.values().map(|(number, _)| *number).collect();
+                let free = (0..taken.len()).find(|number| !taken.contains(number)).unwrap_or(taken.len());
+                self.members.insert(member.node, (free, state));
                 None
             };
             if is_first || before == Some(state) {
@@ -122,8 +136,8 @@ impl History {
                 member.addresses.first().map_or_else(String::new, |at| format!(" at {}", plain_address(at)));
             self.tell(&format!("{}{at} {what}", name(member.node)), now_ms);
         }
-        let gone = |(node, _): &(NodeId, _)| !view.members.iter().any(|member| member.node == *node);
-        self.members.retain(|member| !gone(member));
+        let listed: BTreeSet<NodeId> = view.members.iter().map(|member| member.node).collect();
+        self.members.retain(|node, _| listed.contains(node));
     }
 
     /// Notes who leads, and tells what has moved: one event for all partitions of a look.
@@ -142,30 +156,41 @@ impl History {
     }
 
     /// Notes what the members have counted: a point in the graphs.
-    pub(super) fn note_requests(&mut self, metrics: &[NodeMetrics], now_ms: u64) {
-        let counts: VecMap<NodeId, Counts> =
-            metrics.iter().map(|metrics| (metrics.status.node, Counts::of(metrics))).collect();
+    pub(super) fn note_requests(
+        &mut self,
+        metrics: &[NodeMetrics],
+        cache_hits: &VecMap<NodeId, u64>,
+        now_ms: u64,
+    ) {
+        let counts_of =
+            |it: &NodeMetrics| (it.status.node, Counts::of(it, cache_hits.get(&it.status.node).copied()));
+        let counts: VecMap<NodeId, Counts> = metrics.iter().map(counts_of).collect();
+        self.points.retain(|point| now_ms.saturating_sub(point.at) < SHOWN_MS);
         let Some((before_ms, before)) = self.counted.replace((now_ms, counts.clone())) else { return };
         if now_ms.saturating_sub(before_ms) > MAX_GAP_MS {
-            self.points.clear();
             return;
         }
         let mut sum = Counts::default();
         // Skip members without an earlier count, whose whole totals would count as new.
         for (counts, before) in counts.iter().filter_map(|(node, counts)| Some((counts, before.get(node)?))) {
             let new = counts.since(before);
-            sum.reads += new.reads;
+            sum.reads += new.reads + new.cache_hits.unwrap_or(0);
+            sum.failures += new.failures;
             sum.writes += new.writes;
             sum.latencies.iter_mut().zip(new.latencies).for_each(|(sum, new)| *sum += new);
         }
         let took_ms = now_ms.saturating_sub(before_ms).max(1);
         let a_second = |count: u64| count * 1000 / took_ms;
+        // A refusal is quick, but says nothing of the time for a request.
+        let time =
+            |percent| quantile(&sum.latencies, percent).filter(|_| sum.reads + sum.writes > sum.failures);
         self.points.push_back(Point {
             at: now_ms,
             reads: a_second(sum.reads),
             writes: a_second(sum.writes),
-            p50_us: quantile(&sum.latencies, 50),
-            p99_us: quantile(&sum.latencies, 99),
+            failures: (sum.failures * 1000).div_ceil(took_ms),
+            p50_us: time(50),
+            p99_us: time(99),
         });
         if self.points.len() > MAX_POINTS {
             self.points.pop_front();
@@ -179,9 +204,9 @@ impl History {
         }
     }
 
-    /// The position of a member in the order in which they were first seen.
+    /// The number of a member: the lowest that was free when it was first seen.
     pub(super) fn order(&self, node: NodeId) -> Option<usize> {
-        self.members.iter().position(|(known, _)| *known == node)
+        self.members.get(&node).map(|(number, _)| *number)
     }
 
     /// All events, the newest first.
@@ -246,6 +271,30 @@ mod tests {
     }
 
     #[test]
+    fn cached_reads_and_failures_are_counted_and_a_gap_keeps_the_points() {
+        let (mut history, mut metrics) = (History::default(), example());
+        for (now_ms, hits) in [(1_000, 0), (2_000, 700), (3_000, 700), (20_000, 700)] {
+            if now_ms == 3_000 {
+                metrics.requests[0].outcomes[RequestOutcome::Refused as usize] += 9;
+                metrics.requests[0].latency.buckets[0] += 9;
+            }
+            let hits = [(metrics.status.node, hits)].into_iter().collect();
+            history.note_requests(std::slice::from_ref(&metrics), &hits, now_ms);
+        }
+        let shown = history.points().iter().map(|point| (point.reads, point.failures, point.p50_us));
+        assert_eq!(Vec::from_iter(shown), [(700, 0, None), (0, 9, None)]);
+    }
+
+    #[test]
+    fn a_member_keeps_its_number_when_an_earlier_one_is_removed() {
+        let (mut history, mut swarm) = (History::default(), view(3));
+        history.note_members(&swarm, &MemberDetails::default(), 1);
+        swarm.members.remove(0);
+        history.note_members(&swarm, &MemberDetails::default(), 2);
+        assert_eq!([1, 2, 3].map(|number| history.order(node(number))), [None, Some(1), Some(2)]);
+    }
+
+    #[test]
     fn a_growth_is_no_change_of_leaders() {
         let (mut history, mut swarm) = (History::default(), view(3));
         for (partitions, leader) in [(1, 1), (2, 2)] {
@@ -263,11 +312,11 @@ mod tests {
     fn rates_are_what_was_added_since_the_last_look() {
         let mut history = History::default();
         let mut metrics = example();
-        history.note_requests(std::slice::from_ref(&metrics), 1_000);
+        history.note_requests(std::slice::from_ref(&metrics), &VecMap::new(), 1_000);
         assert!(history.points().is_empty());
         metrics.requests[0].outcomes[0] += 50;
         metrics.requests[0].latency.buckets[2] += 50;
-        history.note_requests(&[metrics], 3_000);
+        history.note_requests(&[metrics], &VecMap::new(), 3_000);
         let point = json!(history.points()[0]);
         assert_eq!((&point["reads"], &point["writes"]), (&json!(25), &json!(0)));
         assert_eq!((&point["p50_us"], &point["p99_us"]), (&json!(500), &json!(500)));

@@ -10,7 +10,8 @@ mod snapshot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::future::select_ok;
+use futures::{FutureExt as _, StreamExt, TryStreamExt, stream};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY};
 use serde_json::{Value, json};
@@ -23,12 +24,14 @@ use history::History;
 use roundtable_client::health::{Purpose, RepeatedCheckup};
 use roundtable_client::report::json::{summary_json, with_bytes};
 use roundtable_client::report::members::MemberDetails;
-use roundtable_client::report::names::named_view;
+use roundtable_client::report::names::{learn_from, named_view};
+use roundtable_client::report::view::name;
 use roundtable_client::{Client, Error};
 use roundtable_core::future::join_all;
-use roundtable_core::id::PartitionId;
+use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{Metrics, NodeMetrics, SwarmView};
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{CountCacheHits, Listed, Metrics, NodeMetrics, Rpc as _, SwarmView};
 use snapshot::{Contents, snapshot};
 
 const PAGE: &str = include_str!("page.html");
@@ -44,6 +47,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const ANSWER_LIMIT: Duration = Duration::from_millis(800);
 /// Members asked concurrently.
 const ASKED_AT_ONCE: usize = 64;
+/// Members that are asked for their views in place of a silent one.
+const STAND_INS: usize = 3;
 /// Locks and datasets that the page lists.
 const MAX_LISTED: usize = 100;
 
@@ -74,9 +79,10 @@ impl Feed {
     pub(super) async fn run(self) {
         let mut history = History::default();
         let mut checkups = RepeatedCheckup::new(Purpose::Page);
+        let mut last_view = None;
         loop {
             let pause = if self.latest.receiver_count() > 0 {
-                let look = self.look(&mut checkups, &mut history).await;
+                let look = self.look(&mut checkups, &mut history, &mut last_view).await;
                 self.latest.send_replace(Some(Arc::new(look)));
                 INTERVAL
             } else {
@@ -95,14 +101,28 @@ impl Feed {
         }
     }
 
-    async fn look(&self, checkups: &mut RepeatedCheckup, history: &mut History) -> Value {
+    async fn look(
+        &self,
+        checkups: &mut RepeatedCheckup,
+        history: &mut History,
+        last_view: &mut Option<SwarmView>,
+    ) -> Value {
         let client = self.client.with_deadline(ANSWER_LIMIT);
-        let view = match named_view(&client).await {
-            Ok(view) => view,
-            Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
+        let view = match view(&client, last_view.as_ref()).await {
+            Ok(view) => last_view.insert(view).clone(),
+            Err(error) => {
+                let silent =
+                    last_view.as_ref().map_or_default(|last| format!("no answer from {}: ", name(last.node)));
+                return json!({"at": Clock::unix_ms(), "error": format!("{silent}{error}")});
+            }
         };
-        let (metrics, details) =
-            tokio::join!(metrics(&client, &view), MemberDetails::look(&client, view.node));
+        let (metrics, cache_hits, details, ()) = tokio::join!(
+            from_each(&client, &view, Metrics),
+            from_each(&client, &view, CountCacheHits),
+            MemberDetails::look(&client, view.node),
+            learn_from(&client, view.node),
+        );
+        let metrics: Vec<NodeMetrics> = metrics.into_values().map(|metrics| *metrics).collect();
         // Only leaders count locks, so the count is complete only if all leaders have answered.
         let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
             && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
@@ -115,7 +135,7 @@ impl Feed {
             tokio::time::timeout(ANSWER_LIMIT, contents),
             checkups.look(&client, view, Some(statuses))
         );
-        let contents = Contents { details, ..contents.unwrap_or_default() };
+        let contents = Contents { details, cache_hits, ..contents.unwrap_or_default() };
         snapshot(&checkup, &metrics, &contents, history, Clock::unix_ms())
     }
 
@@ -159,11 +179,26 @@ impl Feed {
     }
 }
 
-/// What all members that answer have counted.
-async fn metrics(client: &Client, view: &SwarmView) -> Vec<NodeMetrics> {
+/// The view of the node that gave the last one. If that node is silent, a server beside the swarm turns to another.
+async fn view(client: &Client, last: Option<&SwarmView>) -> Result<SwarmView, Error> {
+    let Some(last) = last.filter(|_| client.rpc().home().is_none()) else { return client.view().await };
+    if let Ok(view) = client.view_of(last.node).await {
+        return Ok(view);
+    }
+    let others = last.members.iter().filter(|member| member.state.is_present() && member.node != last.node);
+    let asked = others.take(STAND_INS).map(|member| client.view_of(member.node).boxed());
+    Ok(select_ok(asked.chain([client.view().boxed()])).await?.0)
+}
+
+/// The responses of all members that answer.
+async fn from_each<A>(client: &Client, view: &SwarmView, request: A) -> VecMap<NodeId, A::Answer>
+where
+    A: Listed<Answer: Send> + Clone + Send + Sync,
+{
     let there = view.members.iter().filter(|member| member.state.is_present());
-    let answers = join_all(ASKED_AT_ONCE, there.map(|member| client.ask(member.node, Metrics)));
-    answers.await.into_iter().flatten().map(|metrics| *metrics).collect()
+    let ask = |node, request| async move { Some((node, client.ask(node, request).await.ok()?)) };
+    let asked: Vec<_> = there.map(|member| ask(member.node, request.clone())).collect();
+    join_all(ASKED_AT_ONCE, asked).await.into_iter().flatten().collect()
 }
 
 /// The first locks and datasets.

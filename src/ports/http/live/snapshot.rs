@@ -22,6 +22,8 @@ use roundtable_core::wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStat
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub(super) details: MemberDetails,
+    /// The reads that the caches of each member have answered.
+    pub(super) cache_hits: VecMap<NodeId, u64>,
     pub(super) locks: Option<Vec<Value>>,
     pub(super) datasets: Option<Vec<Value>>,
 }
@@ -110,7 +112,7 @@ pub(super) fn snapshot(
     let leaders = groups.iter().filter_map(|(partition, group)| Some((*partition, group.leader?)));
     history.note_members(view, &contents.details, now_ms);
     history.note_leaders(leaders.collect(), now_ms);
-    history.note_requests(metrics, now_ms);
+    history.note_requests(metrics, &contents.cache_hits, now_ms);
     let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
     let voters = groups.values().flat_map(|group| &group.voters).copied();
     let (level, sentence) = headline(checkup, &voters.filter(|node| !answering.contains(node)).collect());
@@ -153,6 +155,8 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, Part
         let replicas = held.get(&partition).map_or(&[][..], Vec::as_slice);
         // With a quorum the latest term counts; without one, it still tells who votes.
         let latest = replicas.iter().max_by_key(|(_, replica)| (replica.has_quorum, replica.term));
+        // A follower may be far behind.
+        let furthest = replicas.iter().max_by_key(|(_, replica)| (replica.has_quorum, replica.applied));
         let damaged = replicas.iter().filter(|(_, replica)| replica.damaged).map(|(node, _)| *node).collect();
         match latest {
             Some((_, replica)) => PartitionState {
@@ -160,7 +164,7 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, Part
                 voters: replica.voters.clone(),
                 learners: replica.learners.clone(),
                 damaged,
-                keys: replica.keys,
+                keys: furthest.map_or(0, |(_, replica)| replica.keys),
             },
             None => {
                 PartitionState { leader: None, voters: Vec::new(), learners: Vec::new(), damaged, keys: 0 }
@@ -307,11 +311,58 @@ mod tests {
         let missing = [name(node(2)), name(node(3))];
         let sentence = look["sentence"].as_str().unwrap();
         assert!(
-            sentence.starts_with("1 partition has no quorum: check the network, or start .."),
+            sentence.starts_with(
+                "Keys can't be read or written. 1 partition has no quorum: check the network, or start .."
+            ),
             "{sentence}"
         );
         assert!(missing.iter().all(|name| sentence.contains(name)), "{sentence}");
         assert_eq!((&look["level"], &look["ring"][0]["leader"]), (&json!("bad"), &Value::Null));
+    }
+
+    #[test]
+    fn a_lost_majority_is_bad_before_gossip_knows_of_it_and_an_election_is_not() {
+        for (answering, level) in [(1, "bad"), (2, "care")] {
+            let mut swarm = swarm();
+            swarm.1.truncate(answering);
+            swarm.0.members[2].state = MemberState::Dead;
+            swarm.0.members[1].state = MemberState::Suspect;
+            for metrics in &mut swarm.1 {
+                metrics.status.replicas[0].has_quorum = false;
+            }
+            if answering == 2 {
+                swarm.0.members[2].state = MemberState::Suspect;
+            }
+            let look = look(&swarm);
+            assert_eq!(look["level"], level, "{look}");
+            assert_eq!(look["sentence"].as_str().unwrap().ends_with(" do not answer"), answering == 1);
+            assert!(!look["problems"].to_string().contains("roundtable remove"), "{look}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_is_behind_changes_no_count_and_holds_up_writes_only_if_it_is_needed() {
+        let mut swarm = swarm();
+        for (metrics, (last, keys)) in swarm.1.iter_mut().zip([(900, 100), (900, 100), (9, 6)]) {
+            let replica = &mut metrics.status.replicas[0];
+            (replica.last, replica.applied, replica.keys, replica.lag) = ((last, 1), last, keys, 891);
+        }
+        let spare = look(&swarm);
+        assert_eq!((&spare["level"], &spare["ring"][0]["keys"]), (&json!("care"), &json!(100)));
+        swarm.1.remove(1);
+        swarm.0.members[1].state = MemberState::Dead;
+        let needed = look(&swarm);
+        assert_eq!(needed["sentence"], format!("Writes wait until {} has caught up", name(node(3))));
+    }
+
+    #[test]
+    fn no_firewall_is_blamed_for_a_member_that_has_just_ended() {
+        let mut swarm = swarm();
+        swarm.1.pop();
+        swarm.1[0].status.links.pop();
+        assert_eq!(look(&swarm)["problems"][0]["kind"], "unlinked");
+        swarm.1[1].status.links.pop();
+        assert_eq!(look(&swarm)["problems"], json!([]));
     }
 
     #[test]

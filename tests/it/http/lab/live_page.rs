@@ -14,6 +14,8 @@ const SHOWN_LIMIT: Duration = Duration::from_secs(3);
 
 const SENTENCE: &str = "document.getElementById('sentence').textContent";
 const COUNTS: &str = "document.getElementById('counts').innerText";
+const LEVEL: &str = "document.getElementById('sentence').dataset.level";
+const FOUND: &str = "document.getElementById('found').innerText";
 /// Letters of the leaders around the ring.
 const RING: &str = "[...document.querySelectorAll('#ring .letter')].map(text => text.textContent).join('')";
 
@@ -22,6 +24,19 @@ impl Browser {
         within(LIMIT, what, || {
             self.value(expression).as_str().filter(|text| is_right(text)).map(str::to_owned)
         })
+    }
+
+    fn look_up(&mut self, key: &str) {
+        self.value(&format!(
+            "document.getElementById('key').value = '{key}'; document.getElementById('form').requestSubmit()"
+        ));
+    }
+
+    /// Waits for a red headline, and returns it.
+    fn alarms(&mut self, start: &str) -> String {
+        let sentence = self.says(SENTENCE, start, |text| text.starts_with(start));
+        assert_eq!(self.value(LEVEL), "bad", "{sentence}");
+        sentence
     }
 
     fn keep(&mut self, name: &str) {
@@ -147,6 +162,128 @@ fn a_long_note_fits_a_phone_and_a_ticket_for_a_prefix_finds_its_keys() {
     let found = "document.getElementById('found').textContent";
     browser.says(found, "the key is listed", |text| text == "shop/menu");
     browser.value("document.querySelector('#found button').click()");
-    let shown = browser.says(found, "the key is looked up", |text| text != "shop/menu");
+    let shown = browser.says(found, "the key is looked up", |text| text.contains("partition"));
     assert!(shown.contains("soup"), "{shown}");
+}
+
+/// Starts three nodes on disk, and opens the page of the first. The last one gets these flags.
+fn open_swarm(lab: &mut Lab, last: &[&str]) -> Option<Browser> {
+    let mut browser = Browser::start_by(lab.command(0, "sh".as_ref()), &lab.file("browser"))?;
+    lab.up_durable_with(0, &["--http", "127.0.0.1:0", "--partitions", "4", "--name", "n0"]);
+    let link = lab.link(0);
+    lab.ready(0);
+    lab.up_durable_with(1, &["--name", "n1"]);
+    lab.up_durable_with(2, &[&["--name", "n2"], last].concat());
+    lab.settled();
+    browser.open(&link);
+    browser.says(SENTENCE, "the page is healthy", |text| text.contains("ny one node may stop"));
+    Some(browser)
+}
+
+/// Imports so many keys, each with a value of so many bytes. Returns whether all were written.
+fn import(lab: &Lab, keys: usize, bytes: usize) -> bool {
+    let line =
+        |number| serde_json::json!({"key": format!("many/{number}"), "value": "x".repeat(bytes)}).to_string();
+    std::fs::write(lab.file("keys"), (0..keys).map(line).collect::<Vec<_>>().join("\n")).unwrap();
+    lab.try_script(0, r#""$0" import keys"#).code == Some(0)
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_count_of_keys_holds_while_a_node_catches_up_and_a_lost_majority_is_red() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = open_swarm(&mut lab, &[]) else { return };
+    lab.kill(2);
+    browser.says("document.getElementById('problems').innerText", "the advice", |it| {
+        it.contains("roundtable remove")
+    });
+    // The advice stands beside a time that changes each second.
+    let (selected, problem) =
+        ("getSelection().toString()", "document.querySelector('#problems li').textContent");
+    browser.value("getSelection().selectAllChildren(document.querySelector('#problems code'))");
+    let before = browser.value(problem);
+    browser.says(problem, "the problem's time changes", |text| before != text);
+    assert!(browser.value(selected).as_str().unwrap().starts_with("roundtable remove"));
+
+    assert!(import(&lab, 20_000, 10));
+    browser.says(COUNTS, "all keys are counted", |text| text.contains("20,000 keys"));
+    lab.up_durable_with(2, &["--name", "n2"]);
+    within(LIMIT, "the node has caught up", || {
+        let counts = browser.value(COUNTS);
+        assert!(counts.as_str().unwrap().contains("20,000 keys"), "{counts}");
+        browser.value(SENTENCE).as_str()?.contains("ny one node may stop").then_some(())
+    });
+
+    lab.kill(1);
+    lab.kill(2);
+    let killed = now();
+    browser.alarms("Keys can't be read or written");
+    measured("the page shows an outage", since(killed), SHOWN_LIMIT);
+    assert!(!browser.value("document.body.innerText").as_str().unwrap().contains("roundtable remove"));
+    browser.look_up("many/1");
+    let shown = browser.says(FOUND, "the read fails", |text| text.contains("partition"));
+    assert!(shown.starts_with("The key was not read") && !shown.contains("value"), "{shown}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn full_memory_on_one_node_is_red() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = open_swarm(&mut lab, &["--memory-limit", "16MiB"]) else { return };
+    within(LIMIT, "the memory fills", || (!import(&lab, 400, 100_000)).then_some(()));
+    let sentence = browser.alarms("No new keys");
+    assert!(sentence.contains("n2.."), "{sentence}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_page_says_that_writes_wait_for_a_voter_behind_a_slow_link() {
+    let Some(mut lab) = Lab::bridge(3) else { return };
+    let Some(mut browser) = open_swarm(&mut lab, &[]) else { return };
+    lab.kill(2);
+    assert!(import(&lab, 2000, 10_000));
+    lab.network().slow(2, 1000, 100);
+    lab.up_durable_with(2, &["--name", "n2"]);
+    browser.says(COUNTS, "the node is back", |text| text.starts_with("3 of 3 nodes"));
+    lab.kill(1);
+    let sentence = browser.alarms("Writes wait until");
+    assert!(sentence.contains("n2.."), "{sentence}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_result_names_its_key_and_its_time_and_a_late_one_is_dropped() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
+    lab.up_ready(0, &["--http", "127.0.0.1:0", "--partitions=1"]);
+    for (key, value) in [("k4", "four"), ("k5", "five"), ("..", "dots")] {
+        lab.put(0, key, value);
+    }
+    browser.open(&lab.link(0));
+    browser.says(SENTENCE, "the page is open", |text| text.starts_with("Working"));
+    // Holds the response for `k4` back, as a paused leader would.
+    browser.value(
+        "{ const real = fetch; const held = new Promise(done => window.release = done);
+           window.fetch = async (path, options) => {
+             const response = await real(path, options), body = await response.json();
+             if (path.endsWith('k4')) await held;
+             return {ok: response.ok, json: () => body};
+           } }",
+    );
+    browser.look_up("k4");
+    browser.look_up("k5");
+    browser.says(FOUND, "the later key is found", |text| text.contains("five"));
+    browser.value("release(), new Promise(done => setTimeout(done))");
+    let shown = browser.value(FOUND).to_string();
+    assert!(
+        ["k5", "five", "as of"].iter().all(|it| shown.contains(it)) && !shown.contains("four"),
+        "{shown}"
+    );
+    browser.look_up("..");
+    browser.says(FOUND, "two dots are found", |text| text.contains("dots"));
+    browser.look_up("missing");
+    browser.says("document.querySelector('#found .bad')?.textContent", "an error", |it| {
+        it == "There is no such key."
+    });
+    assert!(!browser.value(FOUND).to_string().contains("value"));
 }
