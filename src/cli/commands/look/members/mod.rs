@@ -2,6 +2,7 @@
 
 mod watch;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Args};
@@ -109,8 +110,10 @@ pub(crate) async fn answer(
     let checkup = Checkup::look(client, view, Purpose::Members).await;
     let Checkup { view, statuses, peers, .. } = &checkup;
     let upgrade = client.upgrade_of(view, statuses).await;
-    let notes =
-        cut_off_text(view, &shown.details) + &crowded_text(view) + &problems_text(&checkup.problems());
+    let notes = cut_off_text(view, &shown.details)
+        + &crowded_text(view)
+        + replicas_text(&checkup)
+        + &problems_text(&checkup.problems());
     let text = listing(view, &shown, statuses, Some((&upgrade, peers)), output)
         + &fitted(&format!("{notes}\n{}", checkup.health().text()), output);
     Ok((text, checkup.beside(members_json(&checkup, &shown, &upgrade))))
@@ -226,6 +229,18 @@ fn crowded_text(view: &SwarmView) -> String {
             view.holders().count()
         )
     })
+}
+
+/// A line for a swarm that has the machines to survive two failures, but not the replicas.
+fn replicas_text(checkup: &Checkup) -> &'static str {
+    let Checkup { view, layout, .. } = checkup;
+    let machines: BTreeSet<_> =
+        view.holders().filter_map(|member| Domain::Machine.of(member.node, &layout.hosts)).collect();
+    if machines.len() >= 5 && layout.replicas.get() == DEFAULT_REPLICAS {
+        "\neach partition has 3 replicas: to survive two failures at once, run `roundtable replicas 5`"
+    } else {
+        ""
+    }
 }
 
 /// A member's memory, if it answered.
