@@ -67,7 +67,7 @@ impl Source {
         };
         if value.len() > MAX_VALUE_BYTES {
             let message = format!(
-                "not written: the value is larger than {MAX_VALUE_BYTES} bytes. `roundtable dataset put` stores larger data."
+                "not written: the value is larger than {MAX_VALUE_BYTES} bytes. `roundtable dataset put NAME FILE` stores larger data."
             );
             return Err(Failure::other(message));
         }

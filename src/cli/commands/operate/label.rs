@@ -16,8 +16,8 @@ use roundtable_core::wire::{ChangeLabels, LabelError, Labels};
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "\
 Examples:
-  roundtable label oak --unset role        take the node out of `members --label role=web`
-  roundtable label oak --set role=web      put it back
+  roundtable label oak --unset role      drain the node of web requests
+  roundtable label oak --set role=web    put it back
 
 The change lasts until the node stops. At its next start, it has the labels of `up --label` again.")]
 pub(crate) struct Label {

@@ -30,7 +30,7 @@ Examples:
   roundtable watch config/banner
   roundtable watch config/banner -- sh -c 'cat >banner.txt'
   roundtable watch --prefix web/ -- ./balance.sh
-  roundtable watch --dataset model -- sh -c 'cat >model.new && mv model.new model.bin'
+  roundtable watch --dataset model -- sh -c 'cat >new && mv new model.bin'
 
 Prints the current value first. Changes in quick succession may appear as one. Without --prefix, the removal of the \
 key is not shown. Ctrl-C or --count ends the watch.
