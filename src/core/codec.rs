@@ -54,6 +54,10 @@ struct Appender<'a>(&'a mut Vec<u8>);
 impl bincode::enc::write::Writer for Appender<'_> {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
+        if bytes.len() > USUAL_BYTES {
+            // Without room for the fields that follow, the buffer would be doubled and copied for them.
+            self.0.reserve(bytes.len() + USUAL_BYTES);
+        }
         self.0.extend_from_slice(bytes);
         Ok(())
     }
@@ -176,6 +180,12 @@ pub enum DecodeError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_field_after_a_large_string_does_not_double_the_buffer() {
+        let encoded = encode(&("x".repeat(1 << 20), 7_u8));
+        assert!(encoded.capacity() <= encoded.len() + USUAL_BYTES, "{}", encoded.capacity());
+    }
 
     #[test]
     fn a_claimed_length_beyond_the_limit_is_refused_before_allocation() {

@@ -86,7 +86,8 @@ pub(crate) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]
         return buffer.extend_from_slice(body);
     }
     let length = u32::try_from(TAG_BYTES + body.len()).unwrap_or(u32::MAX);
-    buffer.reserve(FRAME_OVERHEAD_BYTES + body.len());
+    // A mark may follow a large frame. Without room for it, the buffer would be doubled and copied.
+    buffer.reserve(2 * FRAME_OVERHEAD_BYTES + body.len());
     buffer.extend_from_slice(&length.to_le_bytes());
     buffer.push(kind as u8);
     buffer.extend_from_slice(&id.to_le_bytes());
