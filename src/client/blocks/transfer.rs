@@ -33,6 +33,8 @@ const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
 pub const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The first pause for a node that has no link yet. On a LAN, a link takes a few milliseconds.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
 /// Longest time with one placement before it is refreshed.
 pub(super) const ROUND_LIMIT: Duration = Duration::from_secs(10);
 /// How long to wait for one node to return a block before the next is asked.
@@ -195,11 +197,13 @@ impl BlockTransfer {
         request: BlockRequest,
         until: Timestamp,
     ) -> Answered {
+        let mut pause = FIRST_PAUSE;
         loop {
             match self.ask(placement, node, request.clone(), until.since(self.client.now())).await {
-                Answered::NotNow if self.client.now() + PAUSE < until => tokio::time::sleep(PAUSE).await,
+                Answered::NotNow if self.client.now() + pause < until => tokio::time::sleep(pause).await,
                 answered => return answered,
             }
+            pause = PAUSE.min(2 * pause);
         }
     }
 
