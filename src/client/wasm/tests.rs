@@ -293,7 +293,7 @@ fn calling(interface: &str, function: &str, wasi_type: &str, core_type: &str, ca
             (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 1024)))
         (core instance $own (instantiate $memory-module))
         (core func $called (canon lower (func $wasi "{function}")
-            (memory $own "memory") (realloc (func $own "realloc"))))
+            (memory (core memory $own "memory")) (realloc (core func $own "realloc"))))
         (core instance $host (export "call" (func $called)))"#
     );
     let module = format!(r#"(import "host" "call" (func $call {core_type}))"#);
