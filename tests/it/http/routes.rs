@@ -601,7 +601,8 @@ async fn without_a_quorum_a_write_is_refused_with_503() {
     let seen = async {
         loop {
             let seen = ask(&server, "GET /v1/swarm", &[], "").await.json();
-            if seen["level"] == "bad" {
+            // Until gossip has declared the other node dead, the page only says that it does not answer.
+            if seen["level"] == "bad" && !seen["sentence"].as_str().unwrap().ends_with("does not answer") {
                 return seen;
             }
         }

@@ -319,3 +319,26 @@ fn a_restarted_peer_example_waits_for_the_other_node() {
     lab.resume(0);
     restarted.says("soup", LIMIT);
 }
+
+#[test]
+fn the_peer_example_recovers_its_swarm_only_when_forced() {
+    let peer = example().with_file_name("peer");
+    if !peer.exists() {
+        return skip("the example is not built; `cargo build --example peer` does that");
+    }
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up_ready(0, &["--partitions", "2"]);
+    lab.up_ready(1, &[]);
+    lab.put(0, "menu", "soup");
+    let mut command = lab.command(0, &peer);
+    command.arg(lab.cli(0, &["ticket"]).out.trim()).env("XDG_RUNTIME_DIR", lab.file("run"));
+    let mut survivor = Process::spawn(command, &lab.file("survivor"));
+    lab.says(0, "any one node may stop");
+    lab.kill(0);
+    lab.kill(1);
+
+    // If the first call changed anything, the second would find nothing to recover.
+    survivor.types("/recover\n/recover force\n/get menu\n");
+    survivor.says("2 partitions recovered, 0 still down", LIMIT);
+    survivor.says("soup", LIMIT);
+}

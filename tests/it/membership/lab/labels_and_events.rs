@@ -107,8 +107,7 @@ fn a_running_member_loses_and_regains_a_label_and_other_members_see_it() {
     lab.up_with(1, &["--name", "web", "--label", "role=web"]);
     lab.up_with(2, &[]);
     lab.settled();
-    let address = lab.addresses().remove(0);
-    let mut watch = lab.begin("watch", &["members", "--label", "role=web", "--watch", "--server", &address]);
+    let mut watch = lab.begin("watch", &["members", "--label", "role=web", "--watch"]);
     watch.says("listed\tweb", LIMIT);
     for (change, event) in [
         (&["--unset", "role"][..], "left\tweb"),

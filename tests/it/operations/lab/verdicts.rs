@@ -155,7 +155,8 @@ fn the_page_is_not_healthy_while_memory_is_full() {
     lab.up_three(&["--memory-limit", "16MiB"]);
     lab.page_is("good");
     assert!(!lab.import_megabytes("large", 20));
-    within(LIMIT, "the page says so", || lab.page_is("care").contains("the memory of").then_some(()));
+    let sentence = lab.page_is("bad");
+    assert!(sentence.starts_with("No new keys") && sentence.contains("the memory of"), "{sentence}");
     lab.output_of(0, &["del", "--prefix", "large", "--timeout", "60s"]);
     lab.page_is("good");
 }

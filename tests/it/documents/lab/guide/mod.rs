@@ -243,6 +243,8 @@ impl Reader {
         self.follows();
         let change = self.text.block("text");
         self.last_terminal_shows(change);
+        let (_, command) = self.text.block("ini").split_once("ExecStart=/home/ann/.cargo/bin/").unwrap();
+        self.opens(ASH, command.lines().next().unwrap(), change.lines().last().unwrap());
 
         self.text.block("toml");
         self.builds("web", web::SOURCE, &[ASH]);
