@@ -123,7 +123,6 @@ fn planted_faults_are_found() {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
             let mut seeds: Vec<u64> = (0..100).collect();
-            seeds.rotate_left(if mutation == Mutation::EachAtItsOwnMoment { 20 } else { 0 });
             seeds.sort_by_key(|seed| Some(*seed) != likely_finder(mutation));
             let seed = search(mutation, seeds, |seed| {
                 Scenario::for_finding(mutation, seed).simulate(&Options::default()).failure.is_some()
