@@ -4,6 +4,7 @@ pub(crate) mod arrivals;
 pub(crate) mod behaviour;
 pub(crate) mod cause;
 pub(crate) mod guest;
+mod large_io;
 pub(crate) mod names;
 pub(crate) mod noise;
 pub(crate) mod wildcard;

@@ -2,11 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
-use futures::{AsyncRead, AsyncWrite};
+use futures::future::BoxFuture;
+use futures::{AsyncRead, AsyncWrite, FutureExt as _, TryFutureExt as _};
 use libp2p::core::UpgradeInfo;
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
-use libp2p::noise;
+use libp2p::{PeerId, noise};
 
+use super::large_io::{LateFlush, ReadAhead};
 use crate::identity::prologue;
 use roundtable_core::access::Secret;
 use roundtable_core::sync::lock;
@@ -55,22 +57,27 @@ impl UpgradeInfo for Noise {
     }
 }
 
+/// The peer, and the encrypted stream to it.
+type Secured<T> = (PeerId, LateFlush<noise::Output<ReadAhead<T>>>);
+
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> InboundConnectionUpgrade<T> for Noise {
-    type Output = <noise::Config as InboundConnectionUpgrade<T>>::Output;
+    type Output = Secured<T>;
     type Error = noise::Error;
-    type Future = <noise::Config as InboundConnectionUpgrade<T>>::Future;
+    type Future = BoxFuture<'static, Result<Secured<T>, noise::Error>>;
 
     fn upgrade_inbound(self, socket: T, info: Self::Info) -> Self::Future {
-        self.now().upgrade_inbound(socket, info)
+        let handshake = self.now().upgrade_inbound(ReadAhead::new(socket), info);
+        handshake.map_ok(|(peer, stream)| (peer, LateFlush::new(stream))).boxed()
     }
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> OutboundConnectionUpgrade<T> for Noise {
-    type Output = <noise::Config as OutboundConnectionUpgrade<T>>::Output;
+    type Output = Secured<T>;
     type Error = noise::Error;
-    type Future = <noise::Config as OutboundConnectionUpgrade<T>>::Future;
+    type Future = BoxFuture<'static, Result<Secured<T>, noise::Error>>;
 
     fn upgrade_outbound(self, socket: T, info: Self::Info) -> Self::Future {
-        self.now().upgrade_outbound(socket, info)
+        let handshake = self.now().upgrade_outbound(ReadAhead::new(socket), info);
+        handshake.map_ok(|(peer, stream)| (peer, LateFlush::new(stream))).boxed()
     }
 }
