@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::fixtures::lab::browser::Browser;
+use crate::fixtures::lab::durable::FLAGS;
 use crate::fixtures::lab::{LIMIT, Lab, measured, now, setting, since, within};
 
 /// The most time from a crash until the page shows it.
@@ -166,14 +167,14 @@ fn a_long_note_fits_a_phone_and_a_ticket_for_a_prefix_finds_its_keys() {
     assert!(shown.contains("soup"), "{shown}");
 }
 
-/// Starts three nodes on disk, and opens the page of the first. The last one gets these flags.
-fn open_swarm(lab: &mut Lab, last: &[&str]) -> Option<Browser> {
+/// Starts three nodes on disk, and opens the page of the first. There are flags for `all` nodes, and for the `last`.
+fn open_swarm(lab: &mut Lab, all: &[&str], last: &[&str]) -> Option<Browser> {
     let mut browser = Browser::start_by(lab.command(0, "sh".as_ref()), &lab.file("browser"))?;
-    lab.up_durable_with(0, &["--http", "127.0.0.1:0", "--partitions", "4", "--name", "n0"]);
+    lab.up_durable_with(0, &[&["--http", "127.0.0.1:0", "--partitions", "4", "--name", "n0"], all].concat());
     let link = lab.link(0);
     lab.ready(0);
-    lab.up_durable_with(1, &["--name", "n1"]);
-    lab.up_durable_with(2, &[&["--name", "n2"], last].concat());
+    lab.up_durable_with(1, &[&["--name", "n1"], all].concat());
+    lab.up_durable_with(2, &[&["--name", "n2"], all, last].concat());
     lab.settled();
     browser.open(&link);
     browser.says(SENTENCE, "the page is healthy", |text| text.contains("ny one node may stop"));
@@ -192,7 +193,7 @@ fn import(lab: &Lab, keys: usize, bytes: usize) -> bool {
 #[ignore = "slow"]
 fn the_count_of_keys_holds_while_a_node_catches_up_and_a_lost_majority_is_red() {
     let mut lab = Lab::this_machine();
-    let Some(mut browser) = open_swarm(&mut lab, &[]) else { return };
+    let Some(mut browser) = open_swarm(&mut lab, &[], &[]) else { return };
     lab.kill(2);
     browser.says("document.getElementById('problems').innerText", "the advice", |it| {
         it.contains("roundtable remove")
@@ -229,7 +230,7 @@ fn the_count_of_keys_holds_while_a_node_catches_up_and_a_lost_majority_is_red() 
 #[ignore = "slow"]
 fn full_memory_on_one_node_is_red() {
     let mut lab = Lab::this_machine();
-    let Some(mut browser) = open_swarm(&mut lab, &["--memory-limit", "16MiB"]) else { return };
+    let Some(mut browser) = open_swarm(&mut lab, &[], &["--memory-limit", "16MiB"]) else { return };
     within(LIMIT, "the memory fills", || (!import(&lab, 400, 100_000)).then_some(()));
     let sentence = browser.alarms("No new keys");
     assert!(sentence.contains("n2.."), "{sentence}");
@@ -239,11 +240,11 @@ fn full_memory_on_one_node_is_red() {
 #[ignore = "slow"]
 fn the_page_says_that_writes_wait_for_a_voter_behind_a_slow_link() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    let Some(mut browser) = open_swarm(&mut lab, &[]) else { return };
+    let Some(mut browser) = open_swarm(&mut lab, &FLAGS, &[]) else { return };
     lab.kill(2);
     assert!(import(&lab, 2000, 10_000));
     lab.network().slow(2, 1000, 100);
-    lab.up_durable_with(2, &["--name", "n2"]);
+    lab.up_durable_with(2, &[&["--name", "n2"][..], &FLAGS].concat());
     browser.says(COUNTS, "the node is back", |text| text.starts_with("3 of 3 nodes"));
     lab.kill(1);
     let sentence = browser.alarms("Writes wait until");
