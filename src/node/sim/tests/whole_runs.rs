@@ -89,22 +89,21 @@ fn a_queue_loses_no_job() {
     }
 }
 
-/// The seed to try first. An outdated one only costs time, and `--nocapture` shows it.
+/// The seed to try first. `--nocapture` shows an outdated one.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
-        Mutation::CommitForgottenEarly
+        Mutation::AbortNotRecorded
+        | Mutation::CommitForgottenEarly
         | Mutation::EndedWaitReleases
         | Mutation::EntryBeforeFinish
-        | Mutation::ReleasedAfterCommit
-        | Mutation::StaleLease => 1,
-        Mutation::AbortNotRecorded
-        | Mutation::CutIgnoresCauses
-        | Mutation::ReadsPassLocks
-        | Mutation::StalledDiskStopsNode
-        | Mutation::WriteBehindSplit => 2,
+        | Mutation::HomeIgnoresLocks
+        | Mutation::LostHolderWrites
+        | Mutation::ReleasedAfterCommit => 1,
+        Mutation::CutIgnoresCauses | Mutation::ReadsPassLocks => 2,
+        Mutation::StaleLease => 3,
+        Mutation::RefusalNotRecorded => 4,
         Mutation::WipedNodeVotes => 7,
         Mutation::EachAtItsOwnMoment => 20,
-        Mutation::ConditionsNotLocked => 9,
         _ => return None,
     })
 }
@@ -122,12 +121,12 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let mut seeds: Vec<u64> = (0..100).collect();
-            seeds.sort_by_key(|seed| Some(*seed) != likely_finder(mutation));
+            let likely = likely_finder(mutation);
+            let seeds = likely.into_iter().chain((0..20).filter(|seed| Some(*seed) != likely));
             let seed = search(mutation, seeds, |seed| {
                 Scenario::for_finding(mutation, seed).simulate(&Options::default()).failure.is_some()
             });
-            if seed != likely_finder(mutation).unwrap_or(0) {
+            if seed != likely.unwrap_or(0) {
                 eprintln!("likely_finder is outdated: seed {seed} finds {mutation:?}");
             }
         }
