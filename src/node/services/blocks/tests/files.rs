@@ -114,6 +114,22 @@ async fn a_read_can_finish_for_ten_minutes_after_a_replacement() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dataset_that_was_replaced_at_once_is_not_taken_for_an_upload_after_a_restart() {
+    let mut members = upgraded();
+    let (client, mut repairing) = (members.client(), members.repair());
+    let old = replace(&client, b"old").await;
+    replace(&client, b"new").await;
+    sleep(MINUTE).await;
+    repairing.shutdown().await;
+    (1..=3).for_each(|number| members.restart(number, 1000));
+    let _repairing = members.repair();
+    sleep(9 * MINUTE).await;
+    assert_eq!(members.holders(old).len(), 3);
+    sleep(2 * MINUTE).await;
+    assert_eq!(members.holders(old), []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn replaced_datasets_give_way_to_a_new_one_and_the_oldest_goes_first() {
     let mut members = upgraded();
     (1..=3).for_each(|number| members.restart(number, 9));

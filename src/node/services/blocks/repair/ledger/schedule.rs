@@ -112,7 +112,7 @@ impl Ledger {
         let of_datasets = self.datasets.iter().filter_map(|(id, dataset)| match dataset.existence.fate {
             Fate::Removed => Some(Chore::RemoveDataset(*id)),
             Fate::Expired(uses) => Some(Chore::Expire(*id, uses)),
-            Fate::Sealed(_)
+            Fate::Sealed(_) | Fate::Replaced(_)
                 if !dataset.stored.was_sealed || dataset.stored.name != dataset.existence.name =>
             {
                 Some(Chore::NoteSealed(*id, dataset.existence.name.clone()?))
