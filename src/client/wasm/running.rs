@@ -3,14 +3,13 @@
 use wasmtime::Store;
 use wasmtime::component::{
     ComponentExportIndex, ComponentNamedList, ComponentType, Instance as ComponentInstance, Lift, Lower,
-    WasmList,
 };
 
 use super::limits::HostState;
 use super::ticker::Ticker;
 use super::{CompiledProgram, Exports, HOST_CALL_BYTES, LoadError, MAX_HANDLES, Runtime, short};
 use roundtable_core::batch::compute::{
-    BadBatch, Groups, Instance, Limits, MAX_OUTPUT_BATCH_BYTES, Pairs, ProgramError, Records, Shape,
+    Groups, Instance, Limits, MAX_OUTPUT_BATCH_BYTES, Pairs, ProgramError, Records, Shape,
 };
 
 /// `batch` of the interface, as an argument.
@@ -36,12 +35,13 @@ impl<'a> From<&'a Groups> for GroupsIn<'a> {
     }
 }
 
-/// `batch` of the interface, as a result: still in the program's memory.
+/// `batch` of the interface, as a result. It is a copy, because the program frees the original before its call returns.
+/// [`HOST_CALL_BYTES`] limits its size.
 #[derive(ComponentType, Lift)]
 #[component(record)]
 struct BatchOut {
-    bytes: WasmList<u8>,
-    ends: WasmList<u32>,
+    bytes: Vec<u8>,
+    ends: Vec<u32>,
 }
 
 /// `shape`.
@@ -96,8 +96,8 @@ impl Running {
         self.check::<(BatchIn<'_>,), (Answer<BatchOut>,)>("map", map)?;
         self.check::<(GroupsIn<'_>,), (Answer<BatchOut>,)>("combine", combine)?;
         self.check::<(GroupsIn<'_>,), (Answer<BatchOut>,)>("reduce", reduce)?;
-        self.call(describe, (), |_, ShapeOut { combine, reduce }| Ok(Shape { combine, reduce }))
-            .map_err(LoadError::Describe)
+        let ShapeOut { combine, reduce } = self.call(describe, ()).map_err(LoadError::Describe)?;
+        Ok(Shape { combine, reduce })
     }
 
     fn check<P, R>(&mut self, function: &'static str, index: ComponentExportIndex) -> Result<(), LoadError>
@@ -111,61 +111,39 @@ impl Running {
 
     /// Passes the arguments to the program.
     pub(super) fn start(&mut self, arguments: &[Vec<u8>]) -> Result<(), ProgramError> {
-        self.call(self.exports.start, (arguments,), |_, answer: Answer<()>| {
-            answer.map_err(ProgramError::arguments)
-        })
+        let answer: Answer<()> = self.call(self.exports.start, (arguments,))?;
+        answer.map_err(ProgramError::arguments)
     }
 
-    /// Calls a function, and passes its result to `look`, within the remaining limits.
-    fn call<P, R, T>(
-        &mut self,
-        function: ComponentExportIndex,
-        parameters: P,
-        look: impl FnOnce(&Store<HostState>, R) -> Result<T, ProgramError>,
-    ) -> Result<T, ProgramError>
+    /// Calls a function within the remaining limits.
+    fn call<P, R>(&mut self, function: ComponentExportIndex, parameters: P) -> Result<R, ProgramError>
     where
         P: ComponentNamedList + Lower,
         (R,): ComponentNamedList + Lift,
     {
-        let failed = |store: &Store<HostState>, limits, error| store.data().error(&error, limits);
         let typed = self.instance.get_typed_func::<P, (R,)>(&mut self.store, function);
-        let typed = typed.map_err(|error| failed(&self.store, &self.limits, error))?;
         let watch = self.runtime.ticker.watch();
         self.store.set_epoch_deadline(self.ticks_left);
-        let result = match typed.call(&mut self.store, parameters) {
-            Ok((answer,)) => look(&self.store, answer),
-            Err(error) => Err(failed(&self.store, &self.limits, error)),
-        };
+        let result = typed.and_then(|typed| typed.call(&mut self.store, parameters));
         self.ticks_left = self.ticks_left.saturating_sub(watch.ticks());
-        result
+        result.map(|(result,)| result).map_err(|error| self.store.data().error(&error, &self.limits))
     }
 
-    /// Calls a function that returns a batch, and appends it.
+    /// Calls a function that returns a batch, and counts the batch against the limits of output.
     fn call_for_batch<P: ComponentNamedList + Lower>(
         &mut self,
         function: ComponentExportIndex,
         parameters: P,
-        append: impl FnOnce(&[u8], &[u32]) -> Result<(), BadBatch>,
-    ) -> Result<(), ProgramError> {
-        let left = self.output_left;
-        let limit = self.limits.output_bytes;
-        let bytes = self.call(function, parameters, |store, answer: Answer<BatchOut>| {
-            let batch = answer.map_err(ProgramError::failed)?;
-            let bytes = batch.bytes.as_le_slice(store);
-            let ends = batch.ends.as_le_slice(store);
-            let longest = bytes.len().max(size_of_val(ends));
-            if longest > MAX_OUTPUT_BATCH_BYTES {
-                return Err(ProgramError::TooMuchOutput { limit: MAX_OUTPUT_BATCH_BYTES as u64 });
-            }
-            let bytes_out = (bytes.len() + size_of_val(ends)) as u64;
-            if bytes_out > left {
-                return Err(ProgramError::TooMuchOutput { limit });
-            }
-            append(bytes, ends).map_err(ProgramError::bad_output)?;
-            Ok(bytes_out)
-        })?;
-        self.output_left -= bytes;
-        Ok(())
+    ) -> Result<BatchOut, ProgramError> {
+        let answer: Answer<BatchOut> = self.call(function, parameters)?;
+        let batch = answer.map_err(ProgramError::failed)?;
+        let (bytes, ends) = (batch.bytes.len(), size_of_val(batch.ends.as_slice()));
+        if bytes.max(ends) > MAX_OUTPUT_BATCH_BYTES {
+            return Err(ProgramError::TooMuchOutput { limit: MAX_OUTPUT_BATCH_BYTES as u64 });
+        }
+        let left = self.output_left.checked_sub((bytes + ends) as u64);
+        self.output_left = left.ok_or(ProgramError::TooMuchOutput { limit: self.limits.output_bytes })?;
+        Ok(batch)
     }
 }
 
@@ -178,20 +156,18 @@ impl Instance for Running {
 
     fn map(&mut self, records: &Records, out: &mut Pairs) -> Result<(), ProgramError> {
         let batch = BatchIn { bytes: records.bytes(), ends: records.ends() };
-        self.call_for_batch(self.exports.map, (batch,), |bytes, ends| {
-            out.append(bytes, ends.iter().copied().map(u32::from_le))
-        })
+        let BatchOut { bytes, ends } = self.call_for_batch(self.exports.map, (batch,))?;
+        out.append(&bytes, ends.into_iter()).map_err(ProgramError::bad_output)
     }
 
     fn combine(&mut self, groups: &Groups, out: &mut Pairs) -> Result<(), ProgramError> {
-        self.call_for_batch(self.exports.combine, (GroupsIn::from(groups),), |bytes, ends| {
-            out.append(bytes, ends.iter().copied().map(u32::from_le))
-        })
+        let BatchOut { bytes, ends } =
+            self.call_for_batch(self.exports.combine, (GroupsIn::from(groups),))?;
+        out.append(&bytes, ends.into_iter()).map_err(ProgramError::bad_output)
     }
 
     fn reduce(&mut self, groups: &Groups, out: &mut Records) -> Result<(), ProgramError> {
-        self.call_for_batch(self.exports.reduce, (GroupsIn::from(groups),), |bytes, ends| {
-            out.append(bytes, ends.iter().copied().map(u32::from_le))
-        })
+        let BatchOut { bytes, ends } = self.call_for_batch(self.exports.reduce, (GroupsIn::from(groups),))?;
+        out.append(&bytes, ends.into_iter()).map_err(ProgramError::bad_output)
     }
 }

@@ -71,6 +71,25 @@ fn arguments_and_results_follow_the_interface() {
 }
 
 #[test]
+fn a_program_may_overwrite_a_result_when_it_frees_it() {
+    // The bytes `keyvalue` at 8, and their ends at 0.
+    let returns = "(i64.store (i32.const 8) (i64.const 0x65756c617679656b))
+        (i64.store (i32.const 0) (i64.const 0x800000003))
+        (drop (call $batch (i32.const 8) (i32.const 2)))
+        (i32.store (i32.const 36) (i32.const 8))
+        (i32.const 32)";
+    let frees = "(memory.fill (i32.const 0) (i32.const 255) (i32.const 64))";
+    let program = load(&[("map", returns), ("combine", returns), ("reduce", returns), ("done", frees)]);
+    let mut running = program.unwrap().start(&[], &LIMITS).unwrap();
+    let (mut pairs, mut records) = (Pairs::default(), Records::default());
+    running.map(&Records::default(), &mut pairs).unwrap();
+    running.combine(&Groups::default(), &mut pairs).unwrap();
+    running.reduce(&Groups::default(), &mut records).unwrap();
+    assert_eq!(pairs.iter().collect::<Vec<_>>(), [(&b"key"[..], &b"value"[..]); 2]);
+    assert_eq!(records.iter().collect::<Vec<_>>(), [&b"key"[..], b"value"]);
+}
+
+#[test]
 fn a_program_defines_its_error_message() {
     let module = ("module", r#"(data (i32.const 128) "what I do not like\ff")"#);
     let says = "(call $error (i32.const 128) (i32.const 18))";
