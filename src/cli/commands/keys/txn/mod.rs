@@ -43,6 +43,7 @@ Lines that begin with # are ignored. Example:
   incr seats-sold
   END
 
+Quote a word as a whole if it has a space or a quote, as in: put server '{"port":80}'
 Within '...', all is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf %q`.
 
 A script can quote any text in this way:

@@ -1,7 +1,10 @@
 //! Splits a step of `txn` into words.
 //!
-//! Outside quotes, a backslash is itself, as in `C:\data`. A shell reads it as an escape, so a word that a shell may have
-//! quoted in that way is refused: either reading could commit another value than was meant.
+//! A word is either unquoted, or consists of quoted parts. Two kinds of word have two readings, and are refused, because
+//! either reading could commit another value than was meant:
+//!
+//! - A word with both quoted and unquoted text. A shell removes the quotes of `{"port":80}`, but JSON needs them.
+//! - A word that a shell may have escaped. Outside quotes, a backslash is itself, as in `C:\data`.
 
 use std::str::Chars;
 
@@ -9,18 +12,9 @@ use crate::options::words::read_double_quoted;
 
 /// The characters before which `printf %q` writes a backslash, in Bash or Zsh.
 const ESCAPED_BY_SHELLS: &str = " !\"#$&'()*,;<>?[\\]^`{|}~";
-const ADVICE: &str = "Put the whole word between '...', and write each ' in it as '\\''. `roundtable help txn` shows how \
-                      to quote any text";
-
-/// A word that is being read.
-#[derive(Default)]
-struct Word {
-    text: String,
-    /// Whether it has a backslash outside quotes that `printf %q` may have written.
-    has_escape: bool,
-    /// Whether it has one that `printf %q` doesn't write.
-    has_plain_backslash: bool,
-}
+const QUOTES: [char; 2] = ['\'', '"'];
+const ADVICE: &str = "Put the whole word between '...', as in '{\"port\":80}', and write each ' in it as '\\''. \
+                      `roundtable help txn` shows how to quote any text";
 
 /// Reads the words up to the end of the text, or up to a CR outside quotes. Returns them, and the text from there on.
 ///
@@ -34,67 +28,67 @@ pub(super) fn split(text: &str) -> Result<(Vec<String>, &str), String> {
         if rest.is_empty() || rest.starts_with('\r') {
             return Ok((words, rest));
         }
-        let mut word = Word::default();
-        let mut chars = rest.chars();
-        let read = word.read(&mut chars);
-        if word.has_escape && !word.has_plain_backslash {
+        let word;
+        (word, rest) = if rest.starts_with(QUOTES) { quoted(rest)? } else { unquoted(rest)? };
+        if rest.starts_with(|c: char| !c.is_whitespace()) {
             return Err(format!(
-                "a backslash outside quotes may be a shell's escape, or a part of the text. {ADVICE}"
+                "a word mixes quoted and unquoted text, so it is unclear whether the quotes belong to it. {ADVICE}"
             ));
         }
-        read?;
-        words.push(word.text);
+        words.push(word);
+    }
+}
+
+/// Reads adjacent quoted parts. Returns their text, and what follows them.
+fn quoted(mut rest: &str) -> Result<(String, &str), String> {
+    let mut word = String::new();
+    loop {
+        let mut chars = rest.chars();
+        match chars.next() {
+            Some('\'') => read_single_quoted(&mut chars, &mut word)?,
+            Some('"') => read_double_quoted(&mut chars, &mut word)?,
+            _ => return Ok((word, rest)),
+        }
         rest = chars.as_str();
     }
 }
 
-impl Word {
-    fn read(&mut self, chars: &mut Chars<'_>) -> Result<(), String> {
-        // GNU's `printf %q` also goes on with `$'...'` after a closing quote.
-        let mut follows_text = false;
-        while let Some(c) = chars.clone().next().filter(|c| !c.is_whitespace()) {
-            chars.next();
-            match c {
-                '$' if !follows_text && chars.as_str().starts_with('\'') => {
-                    return Err(format!("the quotes $'...' of a shell are not understood. {ADVICE}"));
-                }
-                '\'' => self.read_single_quoted(chars)?,
-                '"' => read_double_quoted(chars, &mut self.text)?,
-                '\\' => self.read_backslash(chars),
-                c => self.text.push(c),
-            }
-            follows_text = c != '\'';
+fn read_single_quoted(chars: &mut Chars<'_>, word: &mut String) -> Result<(), String> {
+    loop {
+        let (text, rest) = chars.as_str().split_once('\'').ok_or("a quote ' is not closed")?;
+        word.push_str(text);
+        // The quote was the first character of '\''.
+        let after_apostrophe = rest.strip_prefix("\\''");
+        *chars = after_apostrophe.unwrap_or(rest).chars();
+        if after_apostrophe.is_none() {
+            return Ok(());
         }
-        Ok(())
+        word.push('\'');
     }
+}
 
-    fn read_single_quoted(&mut self, chars: &mut Chars<'_>) -> Result<(), String> {
-        loop {
-            let (text, rest) = chars.as_str().split_once('\'').ok_or("a quote ' is not closed")?;
-            self.text.push_str(text);
-            // The quote was the first character of '\''.
-            let after_apostrophe = rest.strip_prefix("\\''");
-            *chars = after_apostrophe.unwrap_or(rest).chars();
-            if after_apostrophe.is_none() {
-                return Ok(());
-            }
-            self.text.push('\'');
+/// Reads up to white space or a quote. Returns that text, and what follows it.
+fn unquoted(text: &str) -> Result<(String, &str), String> {
+    let length = text.find(|c: char| c.is_whitespace() || QUOTES.contains(&c)).unwrap_or(text.len());
+    // The character after the word counts too, as in `a\ b`.
+    let mut chars = text.char_indices();
+    let (mut has_escape, mut has_plain_backslash) = (false, false);
+    while let Some((at, c)) = chars.next().filter(|(at, _)| *at < length) {
+        if c == '\\' {
+            // Zsh escapes `=` at the start of a word.
+            let is_escaped = |(_, next)| ESCAPED_BY_SHELLS.contains(next) || next == '=' && at == 0;
+            let is_escape = chars.next().is_some_and(is_escaped);
+            has_escape |= is_escape;
+            has_plain_backslash |= !is_escape;
         }
     }
-
-    fn read_backslash(&mut self, chars: &mut Chars<'_>) {
-        let next = chars.clone().next();
-        // Zsh escapes `=` at the start of a word.
-        if next.is_some_and(|c| ESCAPED_BY_SHELLS.contains(c) || c == '=' && self.text.is_empty()) {
-            self.has_escape = true;
-        } else {
-            self.has_plain_backslash = true;
-        }
-        self.text.push('\\');
-        if next == Some('\\') {
-            self.text.extend(chars.next());
-        }
+    if has_escape && !has_plain_backslash {
+        return Err(format!(
+            "a backslash outside quotes may be a shell's escape, or a part of the text. {ADVICE}"
+        ));
     }
+    let (word, rest) = text.split_at(length);
+    Ok((word.to_owned(), rest))
 }
 
 #[cfg(test)]
@@ -116,10 +110,20 @@ mod tests {
             (r"'C:\'\''\'", r"C:\'\"),
             (r#"'it'"'"'s'"#, "it's"),
             (r"'db1\,db2'", r"db1\,db2"),
-            ("US$'5 or 6'", "US$5 or 6"),
+            (r#"'{"port":80}'"#, r#"{"port":80}"#),
             ("'a\rb'", "a\rb"),
         ] {
             assert_eq!(split(typed), Ok((vec![text.to_owned()], "")), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_word_with_quoted_and_unquoted_text_is_refused() {
+        for typed in
+            [r#"{"port":80}"#, r#"["x,y","z"]"#, r#""a":"b""#, "rock'n'roll", "it's", "'a'b", "a''", "5\""]
+        {
+            let mistake = split(typed).expect_err(typed);
+            assert!(mistake.contains("mixes") && mistake.contains(ADVICE), "{typed}: {mistake}");
         }
     }
 
