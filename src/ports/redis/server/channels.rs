@@ -1,10 +1,12 @@
 //! The channels that clients of this server listen to.
 //!
 //! One task receives the messages of their channels, while any client listens. Each client has a queue
-//! of messages; one that does not read them is cut off, as in Redis.
+//! of messages; one that does not read them is cut off, as in Redis. So is a client that has missed messages on their way
+//! to this server: a Redis client takes an open connection as the promise that it gets all messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,7 +22,7 @@ use roundtable_client::channels::{self, Topics, glob};
 use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::{Key, KeyEvent};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{ChannelMessage, TopicKind};
+use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
 
 /// The channel on which sentinels name a new master.
 pub(in crate::redis) const SWITCH_MASTER: &[u8] = b"+switch-master";
@@ -161,6 +163,25 @@ impl Channels {
         }
     }
 
+    /// Ends the connections of the clients that subscribed to a topic at one of these revisions; `None`: to any topic.
+    fn cut_off_subscribers(&self, topic: Option<&Topic>, revisions: &RangeInclusive<u64>) {
+        let mut listeners = lock(&self.listeners);
+        let names: Vec<_> = match topic {
+            Some(Topic { kind, name }) => {
+                listeners.by_name[*kind as usize].get_key_value(&name[..]).into_iter().collect()
+            }
+            None => listeners.by_name.iter().flatten().collect(),
+        };
+        // The messages of sentinels come from this server itself.
+        let subscribed = names.into_iter().filter(|(name, _)| *name != SWITCH_MASTER).flat_map(|(_, it)| it);
+        let affected: BTreeSet<u64> =
+            subscribed.filter(|(_, since)| revisions.contains(since)).map(|(id, _)| *id).collect();
+        for id in affected {
+            tracing::warn!(client = id, "cut off a Redis client that may have missed messages");
+            self.remove(&mut listeners, id);
+        }
+    }
+
     /// Tells clients of this server something that depends on the address at which they have reached it.
     pub(in crate::redis) fn tell_by_address(
         &self,
@@ -256,10 +277,13 @@ impl Channels {
             channels::Delivery::Message { message, revision } => {
                 self.deliver(&message, revision, |_, _| message.channel != SWITCH_MASTER);
             }
-            channels::Delivery::Lost { count: lost, .. } => {
+            channels::Delivery::Lost { topic, count: lost } => {
                 tracing::warn!(lost, "messages were published faster than this process could receive them");
+                self.cut_off_subscribers(topic.as_ref(), &(0..=u64::MAX));
             }
-            channels::Delivery::Gap | channels::Delivery::Expired(_) => {}
+            channels::Delivery::Expired(revisions) => self.cut_off_subscribers(None, &revisions),
+            // A member has come, gone or restarted, and nothing shows a loss.
+            channels::Delivery::Gap => {}
         };
         while_wanted(self.wants_messages.subscribe(), None, || self.topics.receive(client, &deliver)).await;
     }

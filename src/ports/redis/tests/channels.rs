@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::locks::answer;
@@ -180,4 +180,43 @@ async fn a_client_that_does_not_read_its_messages_is_cut_off() {
     }
     // 32 MiB wait for it.
     assert!(sent > 500, "{sent}");
+}
+
+/// Whether the server closes the connection, after any messages, instead of falling silent.
+async fn is_closed(stream: &mut DuplexStream) -> bool {
+    timeout(Duration::from_secs(5), tokio::io::copy(stream, &mut tokio::io::sink())).await.is_ok()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_subscribers_of_a_channel_that_lost_messages_are_cut_off() {
+    let net = net_with_mailboxes();
+    let mut server = Server::start(net.client_drawing(1));
+    let (mut named, mut pattern, mut other) = (server.connect(), server.connect(), server.connect());
+    talk(&mut named, "subscribe news", "*3|$9|subscribe|$4|news|:1|").await;
+    talk(&mut pattern, "psubscribe n*", "*3|$10|psubscribe|$2|n*|:1|").await;
+    talk(&mut other, "subscribe other", "*3|$9|subscribe|$5|other|:1|").await;
+    let publisher = net.client_drawing(2);
+    // A mailbox holds 16 MiB, and these arrive at once.
+    let burst = (0..50).map(|_| publisher.publish("news", vec![0; 500_000]));
+    futures::future::try_join_all(burst).await.unwrap();
+    publisher.publish("other", "hi").await.unwrap();
+    assert!(is_closed(&mut named).await && is_closed(&mut pattern).await);
+    expect(&mut other, "*3|$7|message|$5|other|$2|hi|").await;
+    assert!(!is_closed(&mut other).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_is_cut_off_after_an_outage_only_if_its_messages_have_expired() {
+    let net = net_with_mailboxes();
+    let mut server = Server::start(net.client());
+    let (mut subscriber, mut sentinel) = (server.connect(), server.connect());
+    talk(&mut subscriber, "subscribe news", "*3|$9|subscribe|$4|news|:1|").await;
+    talk(&mut sentinel, "subscribe +switch-master", "*3|$9|subscribe|$14|+switch-master|:1|").await;
+    for (seconds, has_expired) in [(5, false), (60, true)] {
+        net.cut(true);
+        sleep(Duration::from_secs(seconds)).await;
+        net.cut(false);
+        assert_eq!(is_closed(&mut subscriber).await, has_expired, "{seconds} s");
+        assert!(!is_closed(&mut sentinel).await);
+    }
 }
