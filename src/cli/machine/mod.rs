@@ -3,6 +3,7 @@
 mod console_text;
 pub(super) mod directories;
 pub(super) mod inherited;
+pub(super) mod input_file;
 pub(crate) mod link_file;
 pub(crate) mod ports;
 pub(super) mod service;

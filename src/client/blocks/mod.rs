@@ -30,9 +30,9 @@ pub(crate) use dataset::give_up;
 pub use dataset::{Dataset, DatasetError, datasets_led_by};
 pub use placement::Placement;
 pub use reader::DatasetReader;
-pub use sealing::Confirmation;
 #[cfg(test)]
 pub(crate) use sealing::publish;
+pub use sealing::{Confirmation, Confirmed};
 pub(crate) use sealing::{LatestOutput, keeping_alive};
 pub use temporary::{Temporary, is_temporary, remove_abandoned};
 pub use transfer::{BLOCK_LIMIT, BlockTransfer, LAGGARD_GRACE, Search, verify_on};

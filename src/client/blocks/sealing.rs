@@ -23,6 +23,7 @@ use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Operation, Replaces, Reply};
 use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{BlockRefusal, BlockRequest};
 
 /// Time between two signs of life of a writer.
@@ -95,39 +96,49 @@ impl Confirmation {
     }
 }
 
+/// A manifest whose blocks a majority of their replicas had at one time.
+#[derive(Debug)]
+pub struct Confirmed {
+    pub(super) manifest: Manifest,
+    /// When the confirmation began.
+    at: Timestamp,
+}
+
 impl BlockTransfer {
     /// Publishes a dataset under its name, if a majority of the replicas has each of its blocks.
     pub(crate) async fn seal(&self, name: &[u8], manifest: Manifest) -> Result<Version, DatasetError> {
-        let began = self.client.now();
-        self.confirm(name, &manifest).await?;
+        self.create(name, self.confirm(name, manifest).await?).await
+    }
+
+    /// Publishes a dataset under a name that is free.
+    pub(super) async fn create(&self, name: &[u8], confirmed: Confirmed) -> Result<Version, DatasetError> {
+        let Confirmed { manifest, at } = confirmed;
+        let id = manifest.id;
         let version = publish(&self.client, name, manifest.clone()).await?;
         // If this process was suspended in between, the confirmation has expired.
-        if self.client.now().since(began) >= UNSEALED_TTL / 2
-            && let Err(error) = self.confirm(name, &manifest).await
+        if self.client.now().since(at) >= UNSEALED_TTL / 2
+            && let Err(error) = self.confirm(name, manifest).await
         {
-            let removal = Operation::RemoveDataset { name: name.to_vec(), id: Some(manifest.id) };
+            let removal = Operation::RemoveDataset { name: name.to_vec(), id: Some(id) };
             self.client.write(removal).await.map_err(|_| Error::Unknown)?;
             return Err(error);
         }
         Ok(version)
     }
 
-    /// [`seal`](Self::seal) in place of another dataset.
+    /// Publishes a dataset in place of another.
     pub(super) async fn replace(
         &self,
         name: &[u8],
-        manifest: Manifest,
+        confirmed: &mut Confirmed,
         replaces: Replaces,
     ) -> Result<Version, DatasetError> {
         // A replacement can't be taken back, so it must arrive while its confirmation is valid.
         let limit = UNSEALED_TTL / 4;
-        loop {
-            let began = self.client.now();
-            self.confirm(name, &manifest).await?;
-            if self.client.now().since(began) < limit {
-                break;
-            }
+        while self.client.now().since(confirmed.at) >= limit {
+            *confirmed = self.confirm(name, confirmed.manifest.clone()).await?;
         }
+        let manifest = confirmed.manifest.clone();
         let client = self.client.with_deadline(self.client.deadline().min(limit));
         match client.write(Operation::ReplaceDataset { name: name.to_vec(), manifest, replaces }).await? {
             Reply::DatasetReplaced { version, earlier } => {
@@ -142,7 +153,9 @@ impl BlockTransfer {
         }
     }
 
-    async fn confirm(&self, name: &[u8], manifest: &Manifest) -> Result<(), DatasetError> {
+    /// Confirms that a majority of the replicas has each block, and copies the blocks that have too few.
+    pub(super) async fn confirm(&self, name: &[u8], manifest: Manifest) -> Result<Confirmed, DatasetError> {
+        let at = self.client.now();
         let placement = self.placement(false).await?;
         let (mut confirmation, asked) = Confirmation::begin(manifest.block_ids(), &placement);
         let mut responses: FuturesUnordered<_> =
@@ -157,7 +170,8 @@ impl BlockTransfer {
         let unconfirmed: Vec<_> =
             blocks.filter(|(block, _)| confirmation.needed.contains_key(block)).collect();
         let copies = stream::iter(unconfirmed).map(|(block, info)| self.copy(&placement, name, block, info));
-        copies.buffer_unordered(COPIED_AT_ONCE).try_collect().await
+        copies.buffer_unordered(COPIED_AT_ONCE).try_collect::<()>().await?;
+        Ok(Confirmed { manifest, at })
     }
 
     /// Fetches a block from any member, and sends it to its replicas.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::io::AsyncWrite;
 use tokio::task::{JoinError, JoinSet};
 
-use super::sealing::keep_alive;
+use super::sealing::{Confirmed, keep_alive};
 use super::{BlockTransfer, DatasetError, give_up};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
@@ -133,28 +133,49 @@ impl<R: Rpc> DatasetWriter<R> {
     /// # Errors
     /// No dataset is created or replaced then, and the new blocks are given up, unless the error is
     /// [`DatasetError::Store`] with [`Error::Unknown`]: then the complete dataset may exist.
-    pub async fn finish(self) -> Result<DatasetSummary, DatasetError> {
-        Ok(self.publish(|_| false).await?.1)
+    pub async fn finish(mut self) -> Result<DatasetSummary, DatasetError> {
+        let stored = self.store_all().await?;
+        Ok(self.publish(stored, |_| false).await?.1)
     }
 
-    /// [`finish`](Self::finish), which also returns the version. If a replacement finds another version than it expects,
-    /// it replaces that one if `accepts` says so.
+    /// The first half of [`finish`](Self::finish): ends the data, and stores and confirms all blocks. It publishes
+    /// nothing, so a caller may drop the future, and [`abort`](Self::abort).
     #[doc(hidden)]
-    pub async fn publish(
-        mut self,
-        accepts: impl Fn(Option<Version>) -> bool + Send,
-    ) -> Result<(Version, DatasetSummary), DatasetError> {
-        let result = self.end(accepts).await;
-        if !matches!(result, Ok(_) | Err(DatasetError::Store(Error::Unknown))) {
+    pub async fn store_all(&mut self) -> Result<Confirmed, DatasetError> {
+        let result = self.end().await;
+        if result.is_err() {
             self.break_off().await;
         }
         result
     }
 
-    async fn end(
-        &mut self,
+    /// The second half of [`finish`](Self::finish): writes the manifest. If a replacement finds another version than it
+    /// expects, it replaces that one if `accepts` says so.
+    #[doc(hidden)]
+    pub async fn publish(
+        mut self,
+        mut stored: Confirmed,
         accepts: impl Fn(Option<Version>) -> bool + Send,
     ) -> Result<(Version, DatasetSummary), DatasetError> {
+        let summary = stored.manifest.summary();
+        let result = match self.replaces {
+            None => self.transfer.create(&self.name, stored).await,
+            Some(mut replaces) => loop {
+                match self.transfer.replace(&self.name, &mut stored, replaces).await {
+                    Err(DatasetError::Conflict { version }) if accepts(version) => {
+                        replaces = Replaces::Version(version);
+                    }
+                    result => break result,
+                }
+            },
+        };
+        if !matches!(result, Ok(_) | Err(DatasetError::Store(Error::Unknown))) {
+            self.break_off().await;
+        }
+        Ok((result?, summary))
+    }
+
+    async fn end(&mut self) -> Result<Confirmed, DatasetError> {
         self.failure.clone().map_or(Ok(()), Err)?;
         let format = self.cutter.format();
         std::mem::replace(&mut self.cutter, Cutter::new(format)).finish(&mut self.full)?;
@@ -167,19 +188,7 @@ impl<R: Rpc> DatasetWriter<R> {
                 block.records = 0;
             }
         }
-        let manifest = Manifest { id: self.id, format, blocks };
-        let summary = manifest.summary();
-        let Some(mut replaces) = self.replaces else {
-            return Ok((self.transfer.seal(&self.name, manifest).await?, summary));
-        };
-        loop {
-            match self.transfer.replace(&self.name, manifest.clone(), replaces).await {
-                Err(DatasetError::Conflict { version }) if accepts(version) => {
-                    replaces = Replaces::Version(version);
-                }
-                result => return Ok((result?, summary)),
-            }
-        }
+        self.transfer.confirm(&self.name, Manifest { id: self.id, format, blocks }).await
     }
 
     /// Gives up the dataset: the reachable nodes delete its blocks.

@@ -11,4 +11,6 @@ mod temporary_sort_data;
 #[cfg(feature = "wasm")]
 mod uploaded_programs;
 
-mod lab {}
+mod lab {
+    mod uploads;
+}

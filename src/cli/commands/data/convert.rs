@@ -1,6 +1,5 @@
 //! Passes the inputs of `sort` and `job run` through a [`Converter`], on a thread of its own.
 
-use std::fs::File;
 use std::io::{self, Read};
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -10,9 +9,10 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::copy::seal;
+use super::copy::publish;
 use super::location::{Input, Location};
 use crate::connect::Client;
+use crate::machine::input_file::InputFile;
 use crate::machine::signals::{self, interruptible};
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
@@ -61,7 +61,7 @@ pub(crate) async fn converted(
         Ok(())
     };
     let written = convert(client, inputs, converter, write).await;
-    let ((converter, ()), _) = seal(writer, written).await?;
+    let ((converter, ()), _) = publish(writer, written).await?;
     Ok((temporary, converter))
 }
 
@@ -126,10 +126,11 @@ fn reading<T>(
 ) -> Result<T, Failure> {
     let name = input.location.shown();
     let failure = |why: String| Failure::other(format!("{name}: {why}: no output was written"));
+    let unopened = |error: io::Error| failure(error.to_string());
     let failed = Arc::new(OnceLock::new());
     let source: Box<dyn Read + Send> = match &input.location {
-        Location::Pipe => Box::new(io::stdin()),
-        Location::File(file) => Box::new(File::open(file).map_err(|error| failure(error.to_string()))?),
+        Location::Pipe => Box::new(InputFile::stdin().map_err(unopened)?),
+        Location::File(file) => Box::new(InputFile::open(file).map_err(unopened)?),
         Location::Dataset(name) => {
             Box::new(BlockingDataset::of(client.clone(), name.clone(), Arc::clone(&failed)))
         }

@@ -1,6 +1,6 @@
 //! Copies records between the swarm and files or pipes.
 
-use std::io;
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 
+use crate::machine::input_file::InputFile;
 use crate::machine::signals::{self, interruptible};
 use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
@@ -22,6 +22,7 @@ use roundtable_client::report::units;
 use roundtable_client::{DatasetError, DatasetWriter, Error, Outcome};
 use roundtable_core::batch::dataset::{CutError, DatasetSummary, Format, RecordError};
 use roundtable_core::batch::table::Restorer;
+use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::Version;
 use roundtable_core::text::Encoder;
 use roundtable_core::wire::BlockRefusal;
@@ -29,39 +30,30 @@ use roundtable_core::wire::BlockRefusal;
 /// Bytes read from a file at once.
 const READ_BYTES: usize = 256 * 1024;
 
-/// An open file, or standard input.
-pub(crate) struct Input {
-    reader: Box<dyn AsyncRead + Unpin + Send>,
-    length: Option<u64>,
-}
-
 /// Writes an input to a dataset. An interrupt publishes nothing.
 pub(crate) async fn upload(
     mut writer: DatasetWriter,
-    input: Input,
+    input: InputFile,
 ) -> Result<(Version, DatasetSummary), Failure> {
-    let bar = copying(input.length);
-    let copied = interruptible(copy_in(input.reader, &mut writer, &bar)).await.flatten();
+    let bar = copying(input.length());
+    let copied = interruptible(copy_in(input, &mut writer, &bar)).await.flatten();
+    let published = publish(writer, copied).await;
     bar.finish_and_clear();
-    let ((), writer) = unless_failed(writer, copied).await?;
-    Ok(writer.publish(|_| false).await?)
+    published.map(|((), published)| published)
 }
 
-/// Commits a dataset, unless the work of writing it has failed, or a signal has come.
-pub(super) async fn seal<T>(
-    writer: DatasetWriter,
+/// Publishes a dataset, unless the work of writing it has failed, or a signal comes before its manifest is sent.
+pub(super) async fn publish<T>(
+    mut writer: DatasetWriter,
     work: Result<T, Failure>,
-) -> Result<(T, DatasetSummary), Failure> {
-    let (done, writer) = unless_failed(writer, work).await?;
-    Ok((done, writer.finish().await?))
-}
-
-async fn unless_failed<T>(
-    writer: DatasetWriter,
-    work: Result<T, Failure>,
-) -> Result<(T, DatasetWriter), Failure> {
-    match signals::check().and(work) {
-        Ok(done) => Ok((done, writer)),
+) -> Result<(T, (Version, DatasetSummary)), Failure> {
+    let stored = async {
+        let done = work?;
+        Ok((done, interruptible(writer.store_all()).await??))
+    };
+    let stored = stored.await;
+    match signals::check().and(stored) {
+        Ok((done, stored)) => Ok((done, writer.publish(stored, |_| false).await?)),
         Err(failure) => {
             writer.abort().await;
             Err(failure)
@@ -104,7 +96,7 @@ impl Destination {
         written: Result<DatasetSummary, Failure>,
     ) -> Result<DatasetSummary, Failure> {
         match self {
-            Self::Dataset(writer) => Ok(seal(*writer, written).await?.1),
+            Self::Dataset(writer) => publish(*writer, written).await.map(|(_, (_, summary))| summary),
             Self::File(file) | Self::Terminal(file) if written.is_ok() => file.finish().await.and(written),
             Self::File(_) | Self::Terminal(_) => written,
         }
@@ -133,17 +125,13 @@ pub(crate) async fn deliver(
     to.finish(copied).await
 }
 
-async fn copy_in(
-    mut input: impl AsyncRead + Unpin,
-    writer: &mut DatasetWriter,
-    bar: &ProgressBar,
-) -> Result<(), Failure> {
+async fn copy_in(mut input: InputFile, writer: &mut DatasetWriter, bar: &ProgressBar) -> Result<(), Failure> {
+    let unreadable = |error| Failure::other(format!("not written: the input cannot be read: {error}"));
     let mut buffer = vec![0; READ_BYTES];
     loop {
-        let count = input
-            .read(&mut buffer)
-            .await
-            .map_err(|error| Failure::other(format!("not written: the input cannot be read: {error}")))?;
+        let count;
+        let read = spawn_blocking(move || input.read(&mut buffer).map(|count| (count, input, buffer)));
+        (count, input, buffer) = read.await.map_err(io::Error::other).flatten().map_err(unreadable)?;
         if count == 0 {
             return Ok(());
         }
@@ -153,18 +141,9 @@ async fn copy_in(
 }
 
 /// Opens a file, or standard input (`-`).
-pub(crate) async fn open(file: &Path) -> Result<Input, Failure> {
-    if file.as_os_str() == "-" {
-        return Ok(Input { reader: Box::new(tokio::io::stdin()), length: None });
-    }
-    let unreadable = |error: io::Error| Failure::other(format!("not written: {}: {error}", file.display()));
-    let opened = tokio::fs::File::open(file).await.map_err(unreadable)?;
-    let metadata = opened.metadata().await.map_err(unreadable)?;
-    if metadata.is_dir() {
-        return Err(unreadable(io::ErrorKind::IsADirectory.into()));
-    }
-    let length = metadata.is_file().then_some(metadata.len());
-    Ok(Input { reader: Box::new(opened), length })
+pub(crate) fn open(file: &Path) -> Result<InputFile, Failure> {
+    let input = if file.as_os_str() == "-" { InputFile::stdin() } else { InputFile::open(file) };
+    input.map_err(|error| Failure::other(format!("not written: {}: {error}", file.display())))
 }
 
 async fn copy_out(

@@ -61,7 +61,7 @@ fn parse_format(text: &str) -> Result<Format, &'static str> {
 
 impl Command for Put {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let input = open(&self.file).await?;
+        let input = open(&self.file)?;
         let session = connect(target).await?;
         let start = Instant::now();
         let dataset = session.client.dataset(&self.name.0[..]);

@@ -2,7 +2,6 @@
 //!
 //! A file is read twice, so that a bad line anywhere changes nothing. A pipe or a server is read only once.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use super::redis::{RedisAddress, RedisSource};
 use super::writer::{ImportTally, ImportWriter, named};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
+use crate::machine::input_file::InputFile;
 use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
@@ -132,9 +132,10 @@ fn check(path: &Path) -> Result<Option<u64>, String> {
 }
 
 fn read(path: &Path, sink: Sink<'_>) -> Result<(), String> {
-    if path == Path::new("-") {
-        return super::json::read("standard input", io::stdin(), sink);
-    }
-    let name = path.to_string_lossy();
-    super::json::read(&name, File::open(path).map_err(|error| format!("{name}: {error}"))?, sink)
+    let (name, input) = if path == Path::new("-") {
+        ("standard input".into(), InputFile::stdin())
+    } else {
+        (path.to_string_lossy(), InputFile::open(path))
+    };
+    super::json::read(&name, input.map_err(|error| format!("{name}: {error}"))?, sink)
 }
