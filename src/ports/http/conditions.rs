@@ -1,8 +1,9 @@
-//! `If-Match` and `If-None-Match`, as in RFC 9110, section 13.1. The entity tag of a key or a dataset is its version.
+//! `If-Match` and `If-None-Match`, as in RFC 9110, section 13.1.
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
 
+use super::entity_tag::EntityTag;
 use super::response::Problem;
 use roundtable_client::{Client, Error};
 use roundtable_core::id::Version;
@@ -17,8 +18,8 @@ pub(super) struct Conditions {
 #[derive(Debug, PartialEq, Eq)]
 enum EntityTags {
     Any,
-    /// Tags that are no versions match nothing, and are left out.
-    Versions(Vec<Version>),
+    /// Tags that this server never sends match nothing, and are left out.
+    Listed(Vec<EntityTag>),
 }
 
 impl Conditions {
@@ -29,19 +30,22 @@ impl Conditions {
         })
     }
 
-    /// Whether `If-Match` holds for a key at this version; `None`: it is absent.
-    pub(super) fn if_match(&self, version: Option<Version>) -> bool {
-        self.if_match.as_ref().is_none_or(|tags| tags.contain(version))
+    /// Whether `If-Match` holds for the current tag; `None`: the key or dataset is absent.
+    pub(super) fn if_match(&self, current: Option<EntityTag>) -> bool {
+        self.if_match.as_ref().is_none_or(|tags| tags.name(current))
     }
 
-    /// Whether `If-None-Match` holds.
-    pub(super) fn if_none_match(&self, version: Option<Version>) -> bool {
-        self.if_none_match.as_ref().is_none_or(|tags| !tags.contain(version))
+    /// Whether the `If-None-Match` of a read shows that the client has the current data. Only the whole tag shows that.
+    pub(super) fn is_cached(&self, current: EntityTag) -> bool {
+        self.if_none_match.as_ref().is_some_and(|tags| match tags {
+            EntityTags::Any => true,
+            EntityTags::Listed(tags) => tags.contains(&current),
+        })
     }
 
-    /// Whether both conditions hold.
-    pub(super) fn hold(&self, version: Option<Version>) -> bool {
-        self.if_match(version) && self.if_none_match(version)
+    /// Whether both conditions allow a write.
+    pub(super) fn hold(&self, current: Option<EntityTag>) -> bool {
+        self.if_match(current) && self.if_none_match.as_ref().is_none_or(|tags| !tags.name(current))
     }
 
     /// Changes a key at a moment at which the conditions hold. `swap` is a compare-and-swap with the expected version.
@@ -53,11 +57,15 @@ impl Conditions {
     ) -> Result<T, Problem> {
         let until = client.now() + client.deadline();
         let mut version = match (&self.if_match, &self.if_none_match) {
-            (Some(EntityTags::Versions(versions)), None) if !versions.is_empty() => Some(versions[0]),
+            (Some(EntityTags::Listed(tags)), None)
+                if let Some(version) = tags.iter().find_map(|tag| tag.plain()) =>
+            {
+                Some(version)
+            }
             (None, Some(EntityTags::Any)) => None,
             _ => client.get_any(key).await?.map(|entry| entry.version),
         };
-        while self.hold(version) {
+        while self.hold(version.map(EntityTag::from)) {
             if client.now() >= until {
                 return Err(Problem::new(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -94,23 +102,21 @@ impl EntityTags {
         if text == "*" {
             return Some(Self::Any);
         }
-        let mut versions = Vec::new();
+        let mut tags = Vec::new();
         let mut rest = text.trim_start_matches(BETWEEN);
         while !rest.is_empty() {
             let weak = rest.strip_prefix("W/");
             let (tag, after) = weak.unwrap_or(rest).strip_prefix('"')?.split_once('"')?;
-            // Tags are compared as text, so "09" is not "9".
-            let version = tag.parse().ok().map(Version).filter(|version| version.to_string() == tag);
-            versions.extend(version.filter(|_| takes_weak || weak.is_none()));
+            tags.extend(EntityTag::parse(tag).filter(|_| takes_weak || weak.is_none()));
             rest = after.trim_start_matches(BETWEEN);
         }
-        Some(Self::Versions(versions))
+        Some(Self::Listed(tags))
     }
 
-    fn contain(&self, version: Option<Version>) -> bool {
-        version.is_some_and(|version| match self {
+    fn name(&self, current: Option<EntityTag>) -> bool {
+        current.is_some_and(|current| match self {
             Self::Any => true,
-            Self::Versions(versions) => versions.contains(&version),
+            Self::Listed(tags) => tags.iter().any(|tag| tag.names(current)),
         })
     }
 }

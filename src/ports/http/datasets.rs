@@ -1,16 +1,17 @@
-//! Datasets: the data is the body, which is streamed, and the version is the `ETag`.
+//! Datasets: the data is the body, which is streamed.
 
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{
-    ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, EXPECT, HeaderMap, HeaderValue, IF_RANGE, RANGE,
+    ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderMap, HeaderValue, IF_RANGE, RANGE,
 };
 use serde_json::json;
 
 use super::HttpState;
 use super::conditions::Conditions;
+use super::entity_tag::EntityTag;
 use super::range::Wanted;
 use super::request::Parameters;
 use super::response::{Answer, Body, BodyJson, Problem, json_answer, whole, with_entity_tag};
@@ -18,7 +19,7 @@ use super::upload::Upload;
 use roundtable_client::report::json::{dataset_json, with_bytes};
 use roundtable_client::{Client, Dataset, DatasetError, DatasetWriter};
 use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES, MAX_BLOCKS};
-use roundtable_core::state_machine::{MAX_VALUE_BYTES, Replaces};
+use roundtable_core::state_machine::{Replaces, SealedDataset};
 use roundtable_core::wire::BlockRefusal;
 
 /// The most datasets that are read at once, and the most that are written, each with up to 6 MiB. Further ones wait.
@@ -49,12 +50,13 @@ pub(super) async fn get(
     let conditions = Conditions::of(headers)?;
     let turn = if has_body { Arc::clone(&site.downloads).acquire_owned().await.ok() } else { None };
     let reader = dataset.read().await?;
-    let (version, length) = (reader.version(), reader.summary().bytes);
-    if !conditions.if_match(Some(version)) {
-        return Err(DatasetError::Conflict { version: Some(version) }.into());
+    let length = reader.summary().bytes;
+    let tag = EntityTag::of_dataset(reader.version(), reader.summary().id);
+    if !conditions.if_match(Some(tag)) {
+        return Err(conflict(Some(tag)));
     }
-    let mut answer = with_entity_tag(whole(StatusCode::OK, BYTES, ""), version);
-    if !conditions.if_none_match(Some(version)) {
+    let mut answer = with_entity_tag(whole(StatusCode::OK, BYTES, ""), tag);
+    if conditions.is_cached(tag) {
         *answer.status_mut() = StatusCode::NOT_MODIFIED;
         return Ok(answer);
     }
@@ -112,12 +114,9 @@ pub(super) async fn put(
     let _turn = site.dataset_uploads.acquire().await;
     let mut unfinished = match begin(dataset, &conditions, format).await {
         Ok(writer) => Unfinished(Some(writer)),
-        Err(error) => {
-            if !headers.contains_key(EXPECT) {
-                // It is read only so that a client which is still sending can get the refusal.
-                drop(body.read(MAX_VALUE_BYTES).await);
-            }
-            return Err(error.into());
+        Err(refusal) => {
+            body.discard(headers).await;
+            return Err(refusal);
         }
     };
     while let Some(bytes) = body.next_piece().await? {
@@ -126,22 +125,44 @@ pub(super) async fn put(
     if has_waited {
         body.check_client().await?;
     }
-    let (version, summary) = unfinished.into_writer().publish(|version| conditions.hold(version)).await?;
-    Ok(with_entity_tag(json_answer(StatusCode::OK, &dataset_json(version, &summary)), version))
+    let stored = unfinished.writer().store_all().await?;
+    // A tag with an id can't name a dataset that was written after the request had begun.
+    let accepts = |version: Option<_>| conditions.hold(version.map(EntityTag::from));
+    match unfinished.into_writer().publish(stored, accepts).await {
+        Ok((version, summary)) => {
+            let answer = json_answer(StatusCode::OK, &dataset_json(version, &summary));
+            Ok(with_entity_tag(answer, EntityTag::of_dataset(version, summary.id)))
+        }
+        Err(DatasetError::Conflict { .. }) => Err(conflict(dataset.info().await?.as_ref().map(tag_of))),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn tag_of(dataset: &SealedDataset) -> EntityTag {
+    EntityTag::of_dataset(dataset.version, dataset.summary.id)
+}
+
+/// The refusal of a request whose conditions don't hold for the current tag.
+fn conflict(current: Option<EntityTag>) -> Problem {
+    Problem::from(DatasetError::Conflict { version: current.map(|tag| tag.version) }).with_tag(current)
+}
+
+/// The dataset, if the conditions allow a write.
+async fn checked(dataset: &Dataset, conditions: &Conditions) -> Result<Option<SealedDataset>, Problem> {
+    let found = dataset.info().await?;
+    let tag = found.as_ref().map(tag_of);
+    if conditions.hold(tag) { Ok(found) } else { Err(conflict(tag)) }
 }
 
 async fn begin(
     dataset: &Dataset,
     conditions: &Conditions,
     format: Option<Format>,
-) -> Result<DatasetWriter, DatasetError> {
+) -> Result<DatasetWriter, Problem> {
     let replaces = if *conditions == Conditions::default() {
         Replaces::Any
     } else {
-        match dataset.info().await?.map(|found| found.version) {
-            version if conditions.hold(version) => Replaces::Version(version),
-            version => return Err(DatasetError::Conflict { version }),
-        }
+        Replaces::Version(checked(dataset, conditions).await?.map(|found| found.version))
     };
     let writer = dataset.replacing(replaces, format.unwrap_or_default()).await?;
     Ok(if format.is_none() { writer.or_bytes() } else { writer })
@@ -181,12 +202,9 @@ pub(super) async fn delete(
     }
     // Each further round follows another client's change.
     loop {
-        let found = dataset.info().await?;
-        let version = found.as_ref().map(|found| found.version);
-        if !conditions.hold(version) {
-            return Err(DatasetError::Conflict { version }.into());
-        }
-        let Some(found) = found else { return Ok(BodyJson::Deleted { existed: false }.answer()) };
+        let Some(found) = checked(dataset, &conditions).await? else {
+            return Ok(BodyJson::Deleted { existed: false }.answer());
+        };
         if dataset.remove_if(Some(found.summary.id)).await? {
             return Ok(BodyJson::Deleted { existed: true }.answer());
         }
@@ -197,9 +215,7 @@ impl From<DatasetError> for Problem {
     fn from(error: DatasetError) -> Self {
         let status = match error {
             DatasetError::Store(error) => return error.into(),
-            DatasetError::Conflict { version } => {
-                return Self::new(StatusCode::PRECONDITION_FAILED, error.to_string()).with_version(version);
-            }
+            DatasetError::Conflict { .. } => StatusCode::PRECONDITION_FAILED,
             DatasetError::NotFound | DatasetError::Removed => StatusCode::NOT_FOUND,
             DatasetError::Data(_) => StatusCode::BAD_REQUEST,
             DatasetError::TooLong => StatusCode::PAYLOAD_TOO_LARGE,

@@ -38,10 +38,10 @@ pub(super) async fn get(
     };
     let version = entry.version;
     let ttl_ms = entry.ttl_ms;
-    if !conditions.if_match(Some(version)) {
+    if !conditions.if_match(Some(version.into())) {
         return Err(Error::Conflict { version: Some(version) }.into());
     }
-    if !conditions.if_none_match(Some(version)) {
+    if conditions.is_cached(version.into()) {
         return Ok(with_entity_tag(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
     }
     let answer = match entry.kind {

@@ -27,6 +27,7 @@ mod browser_code;
 mod conditions;
 mod connections;
 mod datasets;
+mod entity_tag;
 mod health;
 mod keys;
 mod live;

@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::access::Denied;
+use super::entity_tag::EntityTag;
 use roundtable_client::{BulkError, Error, Outcome};
-use roundtable_core::id::Version;
 use roundtable_core::state_machine::LimitError;
 
 /// Text in UTF-8.
@@ -112,9 +112,9 @@ pub(super) fn json_answer(status: StatusCode, value: &Value) -> Answer {
     whole(status, JSON, format!("{value}\n"))
 }
 
-/// Adds the version of a key.
-pub(super) fn with_entity_tag(mut answer: Answer, version: Version) -> Answer {
-    if let Ok(value) = format!("\"{version}\"").parse() {
+/// Adds the header `ETag`.
+pub(super) fn with_entity_tag(mut answer: Answer, tag: impl Into<EntityTag>) -> Answer {
+    if let Ok(value) = format!("\"{}\"", tag.into()).parse() {
         answer.headers_mut().insert(ETAG, value);
     }
     answer
@@ -141,14 +141,15 @@ pub(super) struct Problem {
     why: String,
     /// `None`: the write may have been applied.
     written: Option<bool>,
-    version: Option<Version>,
+    /// The current tag, after a conflict.
+    tag: Option<EntityTag>,
     /// How many keys a request for many has changed before it failed.
     count: Option<u64>,
 }
 
 impl Problem {
     pub(super) fn new(status: StatusCode, why: impl Into<String>) -> Self {
-        Self { status, why: why.into(), written: Some(false), version: None, count: None }
+        Self { status, why: why.into(), written: Some(false), tag: None, count: None }
     }
 
     pub(super) fn bad_request(why: impl Into<String>) -> Self {
@@ -174,8 +175,8 @@ impl Problem {
     }
 
     /// Adds the version that a condition has found.
-    pub(super) fn with_version(self, version: Option<Version>) -> Self {
-        Self { version, ..self }
+    pub(super) fn with_tag(self, tag: Option<EntityTag>) -> Self {
+        Self { tag, ..self }
     }
 
     pub(super) fn answer(self) -> Answer {
@@ -192,8 +193,8 @@ impl Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        match self.version {
-            Some(version) => with_entity_tag(answer, version),
+        match self.tag {
+            Some(tag) => with_entity_tag(answer, tag),
             None => answer,
         }
     }
@@ -225,8 +226,8 @@ impl From<Error> for Problem {
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         let written = (error.outcome() == Outcome::NotApplied).then_some(false);
-        let version = if let Error::Conflict { version } = &error { *version } else { None };
-        Self { status, why: error.to_string(), written, version, count: None }
+        let tag = if let Error::Conflict { version } = &error { version.map(EntityTag::from) } else { None };
+        Self { status, why: error.to_string(), written, tag, count: None }
     }
 }
 

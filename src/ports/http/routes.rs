@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, CONTENT_RANGE, HeaderValue};
+use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 use serde_json::json;
 
@@ -13,7 +13,7 @@ use super::browser_code::Ends;
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, json_answer, whole};
-use super::upload::Upload;
+use super::upload::{Upload, check_plain};
 use super::{
     HttpState, datasets, health, keys, live, locks, members, metrics, pages, registrations, shards,
     transactions, watch,
@@ -23,7 +23,6 @@ use roundtable_client::health::{Asked, Checkup, Purpose};
 use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
-use roundtable_core::state_machine::MAX_VALUE_BYTES;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};
 
@@ -195,8 +194,11 @@ async fn routed(
         answer.headers_mut().extend(HeaderValue::try_from(known).ok().map(|known| (ALLOW, known)));
         return Ok(answer);
     }
-    if method != Method::GET && head.headers.contains_key(CONTENT_RANGE) {
-        return Err(refuse_partial(body).await);
+    if method != Method::GET
+        && let Err(refusal) = check_plain(&head.headers, !body.is_empty())
+    {
+        body.discard(&head.headers).await;
+        return Err(refusal);
     }
     if matches!(resource, Resource::Lock(_)) && !body.is_empty() {
         // `curl -d lease=5m` would get a lock with another lease.
@@ -265,15 +267,6 @@ async fn routed(
             }
         }
     }
-}
-
-/// Refuses a body that is only a part, as of a resumed upload: it would replace the whole value (RFC 9110, section 14.5).
-async fn refuse_partial(body: &mut Upload<'_>) -> Problem {
-    // It is read only so that a client which is still sending can get the refusal.
-    drop(body.read(MAX_VALUE_BYTES).await);
-    Problem::bad_request(
-        "nothing was written: partial uploads are not supported. Send the whole body, without Content-Range.",
-    )
 }
 
 /// The metrics of the member that this server runs in.

@@ -190,6 +190,63 @@ async fn a_part_of_a_body_is_not_taken_for_the_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wrapping_is_not_stored_as_the_value() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    for path in ["/v1/kv/file", "/v1/datasets/file"] {
+        let put = format!("PUT {path}");
+        // `curl -d` sends the first.
+        for header in ["Content-Type: application/x-www-form-urlencoded", "Content-Encoding: identity"] {
+            assert_eq!(ask(&server, &put, &[header], "a=plain").await.status, 200, "{path} {header}");
+        }
+        for header in [
+            "Content-Type: multipart/form-data; boundary=x",
+            "Content-Type: Multipart/Form-Data ;boundary=x",
+            "Content-Encoding: gzip",
+            "Content-Encoding: identity, br",
+        ] {
+            let refused = ask(&server, &put, &[header], "wrapped").await;
+            assert_eq!((refused.status, &refused.json()["written"]), (415, &false.into()), "{path} {header}");
+            assert_eq!(ask(&server, &format!("GET {path}"), &[header], "").await.body, "a=plain");
+        }
+        // Some clients send the same headers with each request.
+        let deleted = ask(&server, &format!("DELETE {path}"), &["Content-Encoding: gzip"], "").await;
+        assert_eq!(deleted.json()["existed"], true);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tag_of_a_dataset_does_not_repeat_in_another_swarm() {
+    let machines = [machine(), machine()];
+    let mut written = Vec::new();
+    for machine in &machines {
+        let node = start(on(machine).partitions(1)).await;
+        let server = serve(&node).await;
+        let response = ask(&server, "PUT /v1/datasets/model", &[], "data").await;
+        written.push((response, server, node));
+    }
+    let [(earlier, ..), (current, server, _)] = &written[..] else { unreachable!() };
+    let version = format!("\"{}\"", current.json()["version"]);
+    assert_eq!(earlier.json()["version"], current.json()["version"]);
+    let (earlier, current) = (earlier.header("etag").unwrap(), current.header("etag").unwrap());
+    for (method, condition, tag, status) in [
+        ("GET", "If-None-Match", current, 304),
+        ("GET", "If-None-Match", earlier, 200),
+        ("GET", "If-None-Match", &version, 200),
+        ("GET", "If-Match", earlier, 412),
+        ("PUT", "If-Match", earlier, 412),
+        ("DELETE", "If-Match", earlier, 412),
+        ("PUT", "If-None-Match", &version, 412),
+        ("GET", "If-Match", &version, 200),
+        ("PUT", "If-Match", &version, 200),
+    ] {
+        let (request, header) = (format!("{method} /v1/datasets/model"), format!("{condition}: {tag}"));
+        assert_eq!(ask(server, &request, &[&header], "").await.status, status, "{method} {header}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_are_listed_page_by_page() {
     let machine = machine();
     let node = start(on(&machine)).await;

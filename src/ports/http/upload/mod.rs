@@ -7,18 +7,22 @@
 mod budget;
 #[cfg(test)]
 mod tests;
+mod wrapping;
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::time::Duration;
 
 use hyper::body::{Body, Bytes, Incoming};
+use hyper::header::{EXPECT, HeaderMap};
 use tokio::time::{Instant, timeout_at};
 
 use super::response::Problem;
 use super::socket::ClientEnd;
 use budget::Room;
 pub(super) use budget::UploadBudget;
+use roundtable_core::state_machine::MAX_VALUE_BYTES;
+pub(super) use wrapping::check_plain;
 
 /// Time in which a client must send the body of a request, without its waits for room.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,6 +66,14 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
             ));
         }
         Ok(())
+    }
+
+    /// Reads the body of a refused request, so that a client which is still sending can get the refusal. A client that
+    /// waits for `100 Continue` sends none.
+    pub(super) async fn discard(&mut self, headers: &HeaderMap) {
+        if !headers.contains_key(EXPECT) {
+            drop(self.read(MAX_VALUE_BYTES).await);
+        }
     }
 
     /// Reads a body of at most `limit` bytes.
