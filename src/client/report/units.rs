@@ -5,25 +5,58 @@ use std::time::Duration;
 use roundtable_core::id::PartitionId;
 use roundtable_core::text::narrow;
 
-/// Parses `250ms`, `5s`, `30min`, `1.5h`, `7 days` and sums such as `1h30m`; a number alone is seconds.
+/// The names of each unit of time, and its seconds. A month and a year have their average lengths, as in systemd.
+const TIME_UNITS: [(&[&str], f64); 10] = [
+    (&["ns", "nsec", "nanos"], 0.000_000_001),
+    (&["us", "µs", "μs", "usec"], 0.000_001),
+    (&["ms", "msec", "millis", "millisecond", "milliseconds"], 0.001),
+    (&["s", "sec", "secs", "second", "seconds"], 1.0),
+    (&["m", "min", "mins", "minute", "minutes"], 60.0),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
+    (&["d", "day", "days"], 86_400.0),
+    (&["w", "wk", "wks", "week", "weeks"], 604_800.0),
+    (&["month", "months"], 2_630_016.0),
+    (&["y", "yr", "yrs", "year", "years"], 31_557_600.0),
+];
+
+/// Parses `250ms`, `5s`, `30min`, `1.5h`, `7 days` and sums such as `1h30m`; a number alone is seconds. A number may be
+/// written as any program prints a float, and the result is rounded to nanoseconds.
 ///
 /// # Errors
 /// A sentence with examples.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let shown = text.escape_debug();
-    let wrong = || format!("`{shown}` is not a duration: use for example 250ms, 5s, 2m, 1h30m or 7d");
-    let text = plain(text);
-    let is_number = |word: &str| word.parse::<f64>().is_ok();
-    // The library would read `5M` as months, and `1 5s` as 15 seconds.
-    let words: Vec<_> = text.split_whitespace().collect();
-    let has_gap =
-        words.windows(2).any(|it| is_number(it[0]) && it[1].starts_with(|it: char| it.is_ascii_digit()));
-    if has_gap || text.strip_suffix('M').is_some_and(|number| is_number(number.trim())) {
-        return Err(wrong());
+    sum_of_amounts(&plain(text)).ok_or_else(|| {
+        format!("`{}` is not a duration: use for example 250ms, 5s, 2m, 1h30m or 7d", text.escape_debug())
+    })
+}
+
+fn sum_of_amounts(text: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    let mut rest = text;
+    loop {
+        let is_first = rest.len() == text.len();
+        let (number, unit);
+        (number, rest) = split_while(rest, |it| it.is_ascii_digit() || ".eE+-".contains(it));
+        (unit, rest) = split_while(rest, char::is_alphabetic);
+        let unit = match unit {
+            "" if is_first && rest.is_empty() => "s".to_owned(),
+            // It means months in systemd, and minutes in `1H30M`.
+            "M" if is_first && rest.is_empty() => return None,
+            unit => unit.to_lowercase(),
+        };
+        let (_, seconds) = TIME_UNITS.iter().find(|(names, _)| names.contains(&unit.as_str()))?;
+        let amount = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?;
+        sum = sum.checked_add(amount)?;
+        if rest.is_empty() {
+            return Some(sum);
+        }
     }
-    let unit = if is_number(&text) { "s" } else { "" };
-    let zero = if text.starts_with('.') { "0" } else { "" };
-    humantime::parse_duration(&format!("{zero}{}{unit}", text.to_lowercase())).map_err(|_| wrong())
+}
+
+/// The first characters that fit, and the text after them without its leading space.
+fn split_while(text: &str, fits: fn(char) -> bool) -> (&str, &str) {
+    let (first, rest) = text.split_at(text.find(|it| !fits(it)).unwrap_or(text.len()));
+    (first, rest.trim_start())
 }
 
 /// An amount without wide characters, separators of digits, and surrounding space.
@@ -194,6 +227,8 @@ mod tests {
             ("7 days", 604_800_000),
             ("10 s\r", 10_000),
             ("2 weeks", 1_209_600_000),
+            ("1y", 31_557_600_000),
+            ("30m 1h", 5_400_000),
             ("3000µs", 3),
             ("５ｓ", 5_000),
         ] {
@@ -202,10 +237,37 @@ mod tests {
     }
 
     #[test]
+    fn a_computed_duration_is_rounded_to_nanoseconds() {
+        for (text, nanos) in [
+            ("29.999823093414307", 29_999_823_093),
+            ("3.33333333333333333333s", 3_333_333_333),
+            ("30000.000000000004ms", 30_000_000_000),
+            ("0.333333h", 1_199_998_800_000),
+            ("0.001d", 86_400_000_000),
+            ("5e-05", 50_000),
+            ("1.2E+3ms", 1_200_000_000),
+        ] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_nanos(nanos)), "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_printed_float_is_a_number_of_seconds(seconds in 0.0..1e9_f64) {
+            for text in [format!("{seconds}"), format!("{seconds:e}"), format!("{seconds:.30}s")] {
+                proptest::prop_assert_eq!(parse_duration(&text), Ok(Duration::from_secs_f64(seconds)));
+            }
+        }
+    }
+
+    #[test]
     fn an_invalid_duration_is_refused_with_an_example() {
         for text in ["", "s", "1M", "1h30", "1 5s", "1,5h", "-1s", "1.2.3s", "99999999999999999999999d"] {
             let error = parse_duration(text).expect_err(text);
             assert!(error.contains("250ms"), "{error}");
+        }
+        for text in ["inf", "NaN", "1e999", "1e", "1h-30m", "5-10s", "5s,"] {
+            assert!(parse_duration(text).is_err(), "{text}");
         }
         assert!(parse_positive_duration("0").is_err());
     }
