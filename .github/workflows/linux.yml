@@ -39,7 +39,7 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      # `.ci/platforms` and `.ci/cross` take their compilers from conda-forge, and the Redis suites take Node.js.
+      # `.ci/platforms` takes tools for macOS from conda-forge, and the Redis suites take Node.js.
       - if: inputs.script == 'long'
         uses: mamba-org/setup-micromamba@v3
         with:
