@@ -13,23 +13,30 @@ pub(super) fn own_group() -> Option<Pid> {
     Pid::from_raw(nix::unistd::getpgrp().as_raw())
 }
 
-/// The group of a process. `rustix` has no value for the group 0, which a process of a container may have.
-pub(super) fn group_of(id: Pid) -> Option<Pid> {
-    Pid::from_raw(nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id.as_raw_pid()))).ok()?.as_raw())
-}
-
-/// The process with this id. Only Linux shows more than its group.
+/// The process with this id. If `/proc` doesn't show it, its parent is unknown, and this process stands in for that.
 pub(super) fn read(id: Pid) -> Option<Process> {
-    if cfg!(target_os = "linux") {
-        return Process::read(id);
-    }
-    Some(Process { id, parent: getpid(), group: group_of(id)?, started: 0, is_zombie: false })
+    Process::read(id).or_else(|| Process::hidden(id, getpid()))
 }
 
 /// A process as it is now. `None`: it is gone, and its id may belong to another one.
+///
+/// A hidden process has no start time that tells it from a stranger with its id, so it counts only within this session.
+/// In another session, it is tracked by its group.
 pub(super) fn again(known: Process) -> Option<Process> {
-    let now = read(known.id).filter(|now| now.is(known))?;
-    Some(if cfg!(target_os = "linux") { now } else { Process { group: now.group, ..known } })
+    let now = Process::read(known.id).or_else(|| Process::hidden(known.id, known.parent))?;
+    let is_hidden = cfg!(target_os = "linux") && known.started.and(now.started).is_none();
+    (now.is(known) && (!is_hidden || is_in_this_session(now.id))).then_some(now)
+}
+
+fn is_in_this_session(id: Pid) -> bool {
+    use nix::unistd::{self, getsid};
+    getsid(Some(unistd::Pid::from_raw(id.as_raw_pid()))) == getsid(None)
+}
+
+/// Whether the descendants of a process can be found.
+pub(super) fn are_listed() -> bool {
+    !cfg!(target_os = "linux")
+        || procfs::own_program().is_some() && (procfs::shows_children() || !procfs::may_hide())
 }
 
 pub(super) fn all() -> Arc<[Process]> {
@@ -38,7 +45,8 @@ pub(super) fn all() -> Arc<[Process]> {
 
 /// A list with at least the descendants of these processes. Most kernels of Linux give it without reading all others.
 pub(super) fn below(roots: impl IntoIterator<Item = Pid>) -> Arc<[Process]> {
-    if !procfs::shows_children() {
+    // A hidden process doesn't show its children, but they show their parent.
+    if !procfs::shows_children() || procfs::may_hide() {
         return all();
     }
     let mut parents: Vec<Pid> = roots.into_iter().collect();
@@ -75,7 +83,7 @@ fn listed_by_ps() -> Vec<Process> {
         let mut words = line.split_whitespace();
         let mut id = || parse_pid(words.next()?);
         let (id, parent, group) = (id()?, id()?, id()?);
-        Some(Process { id, parent, group, started: 0, is_zombie: words.next()?.starts_with('Z') })
+        Some(Process { id, parent, group, started: None, is_zombie: words.next()?.starts_with('Z') })
     };
     let mut ps = Command::new("/bin/ps");
     ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat="]).stdin(Stdio::null());

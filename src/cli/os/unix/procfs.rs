@@ -1,17 +1,26 @@
 //! What Linux shows in `/proc`, above all the processes of this machine. Other systems show nothing.
+//!
+//! With the mount option `hidepid`, `/proc` also hides a user's own setuid programs, although the user may signal them. A
+//! *hidden* process still appears among the children of a visible parent, and the kernel still tells its group.
 
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
-use rustix::process::Pid;
+use rustix::process::{Pid, WaitId, WaitIdOptions, getpid, waitid};
 
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The last list of all processes, and when it was begun.
 static LISTED: Mutex<Option<(Timestamp, Arc<[Process]>)>> = Mutex::new(None);
+/// Whether `/proc` is mounted with `hidepid`.
+static MAY_HIDE: LazyLock<bool> = LazyLock::new(|| {
+    let mounts = fs::read("/proc/self/mounts").unwrap_or_default();
+    String::from_utf8_lossy(&mounts).lines().any(|it| it.contains(" /proc proc ") && it.contains("hidepid="))
+});
 
 /// A process whose parent and group are in this namespace. The first process of a container is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,8 +28,8 @@ pub(crate) struct Process {
     pub(crate) id: Pid,
     pub(crate) parent: Pid,
     pub(crate) group: Pid,
-    /// In clock ticks since the boot.
-    pub(crate) started: u64,
+    /// In clock ticks since the boot. `None`: `/proc` doesn't show the process.
+    pub(crate) started: Option<u64>,
     /// It has ended, but its parent has not noticed. In a container, that may never happen.
     pub(crate) is_zombie: bool,
 }
@@ -30,6 +39,13 @@ impl Process {
         Self::parse(&read_stat(id)?)
     }
 
+    /// A child of `parent` that `/proc` doesn't show. It is known to be a zombie only if it is a child of this process.
+    pub(super) fn hidden(id: Pid, parent: Pid) -> Option<Self> {
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let is_zombie = matches!(waitid(WaitId::Pid(id), peek), Ok(Some(_)));
+        Some(Self { id, parent, group: group_of(id)?, started: None, is_zombie })
+    }
+
     /// Reads the text of a file `stat`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let stat = Stat::split(text)?;
@@ -37,15 +53,15 @@ impl Process {
             id: parse_pid(stat.id)?,
             parent: parse_pid(stat.parent)?,
             group: parse_pid(stat.group)?,
-            started: stat.started.parse().ok()?,
+            started: Some(stat.started.parse().ok()?),
             // The state is the first thread's.
             is_zombie: stat.state == "Z" && stat.threads == "1",
         })
     }
 
-    /// Whether both describe one process, perhaps at different times.
+    /// Whether both describe one process, perhaps at different times. It may have been hidden at one of them.
     pub(crate) fn is(self, other: Self) -> bool {
-        (self.id, self.started) == (other.id, other.started)
+        self.id == other.id && self.started.zip(other.started).is_none_or(|(ours, theirs)| ours == theirs)
     }
 
     /// One of its files in `/proc`; empty if that can't be read.
@@ -77,6 +93,12 @@ fn read_stat(process: impl Display) -> Option<String> {
     Some(String::from_utf8_lossy(&fs::read(format!("/proc/{process}/stat")).ok()?).into_owned())
 }
 
+/// The group of a process, also of a hidden one. `rustix` has no value for the group 0, which a process of a container
+/// may have.
+pub(super) fn group_of(id: Pid) -> Option<Pid> {
+    Pid::from_raw(nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id.as_raw_pid()))).ok()?.as_raw())
+}
+
 pub(crate) fn parse_pid(text: &str) -> Option<Pid> {
     Pid::from_raw(text.parse().ok().filter(|id| *id > 0)?)
 }
@@ -86,16 +108,34 @@ pub(crate) fn ids() -> Option<impl Iterator<Item = Pid>> {
     Some(fs::read_dir("/proc").ok()?.filter_map(|entry| parse_pid(entry.ok()?.file_name().to_str()?)))
 }
 
-/// Lists all processes. Threads that ask at the same time share a list that was begun after their calls.
+/// Lists all visible processes and their hidden children. Threads that ask at the same time share a list that was begun
+/// after their calls.
 pub(crate) fn processes() -> Arc<[Process]> {
     let asked = Clock.now();
     let mut listed = lock(&LISTED);
     listed.take_if(|(begun, _)| *begun <= asked);
-    let (_, all) = listed.get_or_insert_with(|| {
-        let begun = Clock.now();
-        (begun, ids().into_iter().flatten().filter_map(Process::read).collect())
-    });
+    let (_, all) = listed.get_or_insert_with(|| (Clock.now(), list().into()));
     Arc::clone(all)
+}
+
+fn list() -> Vec<Process> {
+    let mut all: Vec<_> = ids().into_iter().flatten().filter_map(Process::read).collect();
+    if may_hide() {
+        let visible: HashSet<_> = all.iter().map(|process| process.id).collect();
+        // This process is not in the list if it is the first of a container.
+        for parent in visible.union(&HashSet::from([getpid()])) {
+            let others = children(*parent).filter(|child| !visible.contains(child));
+            all.extend(
+                others.filter_map(|child| Process::read(child).or_else(|| Process::hidden(child, *parent))),
+            );
+        }
+    }
+    all
+}
+
+/// Whether `/proc` may hide processes.
+pub(super) fn may_hide() -> bool {
+    *MAY_HIDE
 }
 
 /// Whether the kernel has the files for [`children`].

@@ -8,6 +8,7 @@ use std::process::Command;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::{Signal, kill_process};
 
+use crate::fixtures::lab::accounts::as_account;
 use crate::fixtures::lab::process::{Detached, Process};
 use crate::fixtures::lab::{LIMIT, Lab, binary, within};
 use crate::fixtures::skip::skip;
@@ -387,6 +388,57 @@ fn on_a_terminal_all_children_end_before_the_next_holder_and_no_signal_reaches_t
             cell.holds(&format!("$RT lock $NAME -- sh -c '! {runs}'; : >done"));
             others_are("survived");
             cell.holds("! cat signals");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn processes_that_proc_hides_end_before_the_next_holder() {
+    let Some(user) = as_account(61001) else { return };
+    let lab = lab();
+    // `/proc` hides a program that its user may run but not read, just as it hides a setuid program.
+    let set_up = Cell::new(&lab, "set-up");
+    set_up.holds(
+        "cd ..; chmod 711 .; install -m 755 $RT program; $RT ticket >ticket; chmod 644 ticket
+        install -m 711 /bin/sleep hidden-sleep; install -m 711 /bin/sh hidden-sh",
+    );
+    let mount = "mount -t proc -o hidepid=2 proc /proc";
+    let hides = format!("{mount} && {user} env ../hidden-sh -c 'ls /proc/$$; [ $? != 0 ]'");
+    if Lab::said(set_up.command(&["unshare", "--mount", "sh", "-c", &hides])).code != Some(0) {
+        return skip("`/proc` can't hide processes here");
+    }
+    let deaf = "env --ignore-signal=TERM,HUP ../hidden-sleep 600";
+    let keep = "echo $! >hidden.id";
+    let ends =
+        ["kill -TERM $(<lock.id)", "$RT locks $NAME --free $(<token) --force", "kill -KILL $(<lock.id)"];
+    // If `lock` is killed, nothing shows whose an orphan or the child of a hidden process is.
+    for (step, ends) in [
+        (format!("{deaf} & {keep}; wait"), &ends[..]),
+        (format!("setsid {deaf} & {keep}; wait"), &ends),
+        ("echo $$ >hidden.id; exec ../hidden-sleep 600".to_owned(), &ends),
+        (format!("({deaf} & {keep}); sleep 600"), &ends[..2]),
+        (format!("(setsid {deaf} & {keep}); sleep 600"), &ends[..2]),
+        (format!("../hidden-sh -c '{deaf} & {keep}; wait' & wait"), &ends[..2]),
+    ] {
+        row(ends, |end| {
+            let cell = Cell::new(&lab, (&step, end));
+            let job = format!(
+                "{mount}; chmod 777 .; unset ROUNDTABLE_RUNTIME_DIR; export HOME=$PWD XDG_STATE_HOME=$PWD XDG_RUNTIME_DIR=$PWD
+                {user} ../program lock $NAME --server $(cat ../ticket) -- sh step; sleep 600"
+            );
+            let begin = "echo $ROUNDTABLE_LOCK_TOKEN >token; echo $PPID >lock.id";
+            fs::write(cell.directory.join("step"), format!("{begin}; {step}")).unwrap();
+            fs::write(cell.directory.join("job"), job).unwrap();
+            let _job = cell.start("unshare --mount sh job", End::CtrlC);
+            let (hidden, lock) = (cell.process("hidden.id"), cell.process("lock.id"));
+            let name = format!("/proc/{}/comm", hidden.pid().unwrap());
+            within(LIMIT, "it is hidden", || {
+                fs::read_to_string(&name).ok().filter(|it| it == "hidden-sleep\n")
+            });
+            cell.holds(end);
+            cell.outlives(&lock);
+            cell.holds(r#"$RT lock $NAME -- sh -c '! grep -s "State:.[^Z]" /proc/$(cat hidden.id)/status'"#);
         });
     }
 }

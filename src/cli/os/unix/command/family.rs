@@ -52,7 +52,7 @@ pub(super) struct Family {
 impl Family {
     /// These groups and their descendants, none of which is older than the process `oldest`.
     pub(super) fn new(groups: Vec<Pid>, daemons: Daemons, oldest: Option<Pid>) -> Self {
-        let since = oldest.and_then(Process::read).map_or(0, |process| process.started);
+        let since = oldest.and_then(|id| Process::read(id)?.started).unwrap_or(0);
         Self { groups, daemons, since, ..Self::default() }
     }
 
@@ -162,8 +162,9 @@ impl Family {
 
     /// The names and ids of some that still run.
     pub(super) fn names(&self) -> Vec<String> {
-        let name = |it: Process| {
-            format!("{} ({})", String::from_utf8_lossy(it.file("comm").trim_ascii()).escape_debug(), it.id)
+        let name = |it: Process| match String::from_utf8_lossy(it.file("comm").trim_ascii()) {
+            name if name.is_empty() => format!("process {}", it.id),
+            name => format!("{} ({})", name.escape_debug(), it.id),
         };
         self.running().take(MAX_NAMED).map(name).collect()
     }
@@ -211,7 +212,7 @@ impl Family {
 
     fn is_daemon(&self, process: Process) -> bool {
         match &self.daemons {
-            _ if process.started < self.since => false,
+            _ if process.started.is_some_and(|started| started < self.since) => false,
             Daemons::Spared => false,
             Daemons::Marked(mark) => marks::has(process, mark),
             Daemons::Adopted(watchdog) => {

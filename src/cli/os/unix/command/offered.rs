@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{Supervised, Watchdog};
-use crate::os::unix::{processes, procfs};
+use crate::os::unix::procfs;
 use crate::os::{Note, Printed};
 use roundtable_core::future::spawn_blocking;
 
@@ -130,7 +130,7 @@ fn has_filter(group: Pid, own_input: Option<u64>, own_output: u64) -> bool {
     let Some(ids) = procfs::ids() else { return true };
     let output = format!("pipe:[{own_output}]");
     let prints = |id| std::fs::read_link(procfs::open_file(id, 1)).is_ok_and(|to| to.as_os_str() == &*output);
-    ids.filter(|id| processes::group_of(*id) == Some(group) || prints(*id))
+    ids.filter(|id| procfs::group_of(*id) == Some(group) || prints(*id))
         .flat_map(|id| std::fs::metadata(procfs::open_file(id, 0)))
         .any(|input| input.file_type().is_fifo() && Some(input.ino()) != own_input)
 }

@@ -10,12 +10,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::marks;
 use crate::os::unix::processes::{self, own_group};
-use crate::os::unix::procfs::{self, Process};
+use crate::os::unix::procfs::Process;
 
 /// The group of this process, if it has a terminal, and if a command's processes can be told from others in it.
 pub(super) fn on_terminal() -> Option<Pid> {
-    let are_listed = !cfg!(target_os = "linux") || procfs::own_program().is_some();
-    own_group().filter(|_| are_listed && File::open("/dev/tty").is_ok())
+    own_group().filter(|_| processes::are_listed() && File::open("/dev/tty").is_ok())
 }
 
 /// A command's part of its caller's group.
