@@ -28,7 +28,7 @@ pub(super) fn again(known: Process) -> Option<Process> {
     (now.is(known) && (!is_hidden || is_in_this_session(now.id))).then_some(now)
 }
 
-fn is_in_this_session(id: Pid) -> bool {
+pub(super) fn is_in_this_session(id: Pid) -> bool {
     use nix::unistd::{self, getsid};
     getsid(Some(unistd::Pid::from_raw(id.as_raw_pid()))) == getsid(None)
 }

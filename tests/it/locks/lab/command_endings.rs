@@ -457,15 +457,38 @@ fn a_command_that_cannot_get_the_terminal_is_ended_with_a_message() {
 #[ignore = "slow"]
 fn the_lock_outlasts_the_children_that_timeout_has_signalled() {
     let lab = lab();
-    let cell = Cell::new(&lab, "timeout");
-    let mut lock = cell
-        .start("$RT lock $NAME -- sh -c 'echo $$ >timeout.id; exec timeout 1h sh ../wrapper'", End::CtrlC);
-    let server = cell.process("server.id");
-    // This is the signal of its timer.
-    cell.holds("kill -ALRM $(<timeout.id)");
-    assert_eq!(lock.ended(LIMIT).code(), Some(124));
-    assert!(!server.runs());
-    cell.holds("[ -e saved ]");
+    let commands = [
+        "sh -c 'exec timeout 1h sh ../wrapper'",
+        "timeout --foreground 1h sh ../wrapper",
+        "timeout 1h env AWAY='setsid -f' sh ../wrapper",
+    ];
+    row(commands, |command| {
+        let cell = Cell::new(&lab, command);
+        let mut lock = cell.start(&format!("$RT lock $NAME -- {command}"), End::CtrlC);
+        let server = cell.process("server.id");
+        // This is the signal of its timer.
+        cell.holds("kill -ALRM $(cut -d ' ' -f 4 /proc/$(<wrapper.id)/stat)");
+        assert_eq!(lock.ended(LIMIT).code(), Some(124));
+        assert!(!server.runs(), "{command}");
+        cell.holds("[ -e saved ]");
+    });
+}
+
+#[test]
+fn a_server_outlives_a_script_whose_last_step_times_out() {
+    let lab = lab();
+    // The check leaves a process in the group of `timeout`.
+    let check = "timeout 0.1 sh -c '(trap \"\" TERM; sleep 1) & wait'";
+    let table =
+        [("sh", "nohup", ""), ("sh", "setsid", ""), ("sh", "nohup", "exec"), ("setsid -w sh", "nohup", "")];
+    row(table, |(shell, detach, exec)| {
+        let cell = Cell::new(&lab, (shell, detach, exec));
+        let deploy = format!("{detach} sleep 600 >/dev/null 2>&1 & echo $! >server.id; {exec} {check}");
+        fs::write(cell.directory.join("deploy"), deploy).unwrap();
+        let mut job = start_job(&cell, &format!("$RT lock $NAME -- {shell} deploy; echo exit $?; read -r"));
+        let server = cell.process("server.id");
+        assert_eq!((&*job.says("exit ", LIMIT), server.runs()), ("exit 124", true), "{}", cell.what);
+    });
 }
 
 #[test]

@@ -160,6 +160,13 @@ impl Family {
         self.shared.as_ref().is_some_and(|shared| shared.running().any(|process| process.group == shared.id))
     }
 
+    /// Whether one of its processes runs in a group that the command has started within its caller's session.
+    pub(super) fn runs_in_group_of(&mut self, command: Pid) -> bool {
+        self.search_nearby();
+        let mut members = self.shared.iter().flat_map(SharedGroup::running);
+        members.any(|process| process.group == command && processes::is_in_this_session(process.id))
+    }
+
     /// The names and ids of some that still run.
     pub(super) fn names(&self) -> Vec<String> {
         let name = |it: Process| match String::from_utf8_lossy(it.file("comm").trim_ascii()) {

@@ -45,7 +45,7 @@ const NEVER: Deadlines = Deadlines { terminate: Timestamp::NEVER, kill: Timestam
 /// A command that succeeds or fails later than this after Ctrl-C has continued its work, as a shell or an editor does.
 const SUCCEEDS_WITHIN: Duration = Duration::from_secs(10);
 const FAILS_WITHIN: Duration = Duration::from_secs(60);
-/// The exit code of `timeout` after it has signalled its children.
+/// The exit code of `timeout` when its time has run out. A script passes that code on from its last step.
 const TIMED_OUT: i32 = 124;
 
 /// A command and its children. Dropping this leaves their end to the watchdog.
@@ -59,6 +59,8 @@ struct Supervised {
     watchdog: Arc<Watchdog>,
     /// How long the children may outlive a command that a signal has ended.
     children_grace: Duration,
+    /// Whether the user has named `timeout` as the command.
+    is_timeout: bool,
     is_signalled: bool,
     /// When all get SIGKILL. `None`: the command is not being ended.
     kill_at: Option<Arc<Mutex<Timestamp>>>,
@@ -93,6 +95,7 @@ impl Supervised {
             mark,
             watchdog,
             children_grace,
+            is_timeout: false,
             is_signalled: false,
             kill_at: None,
             gone: CancellationToken::new(),
@@ -154,6 +157,9 @@ impl Supervised {
         if self.kill_at.is_none() && (self.is_signalled || is_by_signal || self.hides_signal(status)) {
             self.end_within(self.children_grace);
         }
+        if self.kill_at.is_none() && status.code() == Some(TIMED_OUT) && self.family.shared.is_some() {
+            self.end_after_timeout();
+        }
         if self.kill_at.is_some() {
             self.gone.cancelled().await;
         }
@@ -170,7 +176,19 @@ impl Supervised {
         let limit = if status.success() { SUCCEEDS_WITHIN } else { FAILS_WITHIN };
         // What remains in the group has had the key's signal too, however long a wrapper took to clean up.
         let is_cause = |typed_at| Clock.now().since(typed_at) < limit || self.family.runs_in_shared_group();
-        is_told || status.code() == Some(TIMED_OUT) || ctrl_c::last_typed_at().is_some_and(is_cause)
+        is_told || ctrl_c::last_typed_at().is_some_and(is_cause)
+    }
+
+    /// Ends the processes whose time has run out, for a command on a terminal. If the command is `timeout`, those are all
+    /// its processes. A command that has become `timeout` through `exec` has started a group, and signalled only that
+    /// group. Any other command has exited by itself, so its servers stay.
+    fn end_after_timeout(&mut self) {
+        if self.is_timeout {
+            self.end_within(self.children_grace);
+        } else if self.family.runs_in_group_of(self.group) {
+            self.family = Family::new(vec![self.group], Daemons::Spared, None);
+            self.end_within(self.children_grace);
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +71,7 @@ impl Running {
         prepare(&mut gate);
         let adopts = start.has_input && orphans::adopt();
         let mut command = Supervised::start(gate, mark, watchdog.into(), start.children_grace, start.note)?;
+        command.is_timeout = start.words.first().is_some_and(|program| is_timeout(program.as_ref()));
         if adopts {
             command.family.daemons = Daemons::Adopted(Arc::clone(&command.watchdog));
         } else {
@@ -164,6 +166,11 @@ impl Drop for Running {
             watchdog.dismiss();
         }
     }
+}
+
+/// Whether this program is `timeout`, which Homebrew calls `gtimeout`.
+fn is_timeout(program: &Path) -> bool {
+    program.ends_with("timeout") || program.ends_with("gtimeout")
 }
 
 /// Does the work of a gate, if these are the arguments of one. It returns only if it has not become the command.
