@@ -63,11 +63,11 @@ impl Process {
     pub(crate) fn is(self, other: Self) -> bool {
         self.id == other.id && self.started.zip(other.started).is_none_or(|(ours, theirs)| ours == theirs)
     }
+}
 
-    /// One of its files in `/proc`; empty if that can't be read.
-    pub(crate) fn file(self, name: &str) -> Vec<u8> {
-        fs::read(format!("/proc/{}/{name}", self.id)).unwrap_or_default()
-    }
+/// One of the files of a process; empty if that can't be read.
+pub(super) fn file(process: Pid, name: &str) -> Vec<u8> {
+    fs::read(format!("/proc/{process}/{name}")).unwrap_or_default()
 }
 
 /// Some fields of a file `stat`. The id of a process in another namespace is 0 there.

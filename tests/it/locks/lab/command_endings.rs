@@ -206,6 +206,27 @@ fn a_daemon_without_marks_ends_with_its_command() {
 }
 
 #[test]
+fn after_exec_the_daemon_of_the_caller_stays_and_that_of_the_command_ends() {
+    let lab = lab();
+    // The caller's service detaches while the command runs. The command's server erases its marks.
+    let start = r#"(until [ -e server.id ]; do sleep 0.1; done
+        setsid -f sh -c 'echo $$ >service.id; exec sleep 600' >/dev/null 2>&1; : >detached) &
+        export AWAY='setsid -f env -u ROUNDTABLE_LOCK_MARKS prlimit --locks=unlimited'
+        echo $$ >lock.id; exec $RT lock $NAME -- sh ../wrapper"#;
+    let outer = "$RT lock outer$NAME -- sh -c 'sh start; sleep 600'";
+    row([("sh start", End::CtrlC), ("setsid -w sh start", TERM), (outer, End::CtrlC)], |(line, end)| {
+        let cell = Cell::new(&lab, line);
+        fs::write(cell.directory.join("start"), start).unwrap();
+        let _started = cell.start(line, end);
+        let [lock, server, service] = ["lock.id", "server.id", "service.id"].map(|file| cell.process(file));
+        within(LIMIT, "the service is an orphan", || cell.directory.join("detached").exists().then_some(()));
+        cell.holds("kill -TERM $(<lock.id)");
+        cell.outlives(&lock);
+        assert_eq!((server.runs(), service.runs()), (false, true), "{line}: {}", cell.output());
+    });
+}
+
+#[test]
 #[ignore = "slow"]
 fn ctrl_c_ends_a_script_as_it_does_with_flock() {
     let lab = lab();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process_group};
 
+use super::inherited::Inherited;
 use super::shared_group::SharedGroup;
 use super::{Watchdog, marks};
 use crate::os::unix::processes::{self, own_group};
@@ -27,8 +28,8 @@ pub(super) enum Daemons {
     Spared,
     /// They have this mark, or one that begins with it.
     Marked(String),
-    /// They are children of this process, other than this watchdog.
-    Adopted(Arc<Watchdog>),
+    /// They are children of this process, other than this watchdog and the caller's processes.
+    Adopted { watchdog: Arc<Watchdog>, inherited: Arc<Inherited>, mark: String },
 }
 
 /// The process group of a command, and the groups that its children have started, as `timeout`, shells and daemons do.
@@ -169,7 +170,7 @@ impl Family {
 
     /// The names and ids of some that still run.
     pub(super) fn names(&self) -> Vec<String> {
-        let name = |it: Process| match String::from_utf8_lossy(it.file("comm").trim_ascii()) {
+        let name = |it: Process| match String::from_utf8_lossy(procfs::file(it.id, "comm").trim_ascii()) {
             name if name.is_empty() => format!("process {}", it.id),
             name => format!("{} ({})", name.escape_debug(), it.id),
         };
@@ -187,7 +188,7 @@ impl Family {
     /// Updates the command's part of the caller's group by descent alone, which is fast.
     pub(super) fn search_nearby(&mut self) {
         let Some(shared) = &self.shared else { return };
-        let adopter = matches!(self.daemons, Daemons::Adopted(_)).then(getpid);
+        let adopter = matches!(self.daemons, Daemons::Adopted { .. }).then(getpid);
         let nearby = processes::below(shared.running().map(|process| process.id).chain(adopter));
         self.find_shared(&nearby);
     }
@@ -222,10 +223,10 @@ impl Family {
             _ if process.started.is_some_and(|started| started < self.since) => false,
             Daemons::Spared => false,
             Daemons::Marked(mark) => marks::has(process, mark),
-            Daemons::Adopted(watchdog) => {
+            Daemons::Adopted { watchdog, inherited, mark } => {
                 process.parent == getpid()
                     && watchdog.id() != Some(process.id)
-                    && self.shared.as_ref().is_none_or(|shared| shared.owns_orphan(process))
+                    && !inherited.includes(process, mark)
             }
         }
     }

@@ -6,9 +6,10 @@
 //! **Method.** A command runs in its own process group. Children that leave the group are found by their parents
 //! (`family`), and daemons by adoption (`orphans`) or an inherited mark (`marks`). A second process ends them if this one
 //! is killed or stopped (`watchdog`). On a terminal, the command of `lock`, `elect` or `register` stays in its caller's
-//! group instead, as under `flock` (`shared_group`).
+//! group instead, as under `flock` (`shared_group`). The caller's own processes are spared (`inherited`).
 
 mod family;
+mod inherited;
 mod marks;
 mod offered;
 mod orphans;
@@ -81,7 +82,6 @@ impl Supervised {
         let child = tokio::process::Command::from(command).process_group(0).spawn()?;
         let group =
             child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
-        #[cfg(target_os = "linux")]
         marks::set_limit(group, &mark);
         let own_groups = if watchdog.caller.is_some() { Vec::new() } else { vec![group] };
         let mut family = Family::new(own_groups, Daemons::Spared, Some(group));

@@ -18,6 +18,7 @@ use rustix::process::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
+use super::inherited::Inherited;
 use super::watchdog::Watchdog;
 use super::{Daemons, Supervised, helper, orphans, shared_group};
 use crate::os::unix::procfs::parse_pid;
@@ -60,7 +61,7 @@ impl Running {
             unix::signal(SignalKind::quit())
         });
         let quits = quits.transpose()?;
-        let has_other_child = orphans::has_child();
+        let inherited = start.has_input.then(Inherited::mark);
         let watchdog = Watchdog::new(start.grace, caller);
         let mark = watchdog.new_mark()?;
         let mut marks = std::env::var_os(MARKS).unwrap_or_default();
@@ -69,18 +70,17 @@ impl Running {
         gate.args([getpid().to_string(), Pid::as_raw(caller).to_string()]);
         gate.arg(format_word(start.is_json)).args(start.words).env(MARKS, marks);
         prepare(&mut gate);
-        let adopts = start.has_input && orphans::adopt();
+        let inherited = inherited.filter(|_| orphans::adopt());
+        let adopts = inherited.is_some();
         let mut command = Supervised::start(gate, mark, watchdog.into(), start.children_grace, start.note)?;
         command.is_timeout = start.words.first().is_some_and(|program| is_timeout(program.as_ref()));
-        if adopts {
-            command.family.daemons = Daemons::Adopted(Arc::clone(&command.watchdog));
+        if let Some(inherited) = inherited.map(Arc::new) {
+            let (watchdog, mark) = (Arc::clone(&command.watchdog), command.mark.clone());
+            command.family.daemons = Daemons::Adopted { watchdog, inherited, mark };
         } else {
             command.include_daemons();
         }
-        if let Some(shared) = &mut command.family.shared {
-            shared.mark_of_orphans = has_other_child.then(|| command.mark.clone());
-        }
-        let knows_orphans = caller.is_none() || (adopts && !has_other_child);
+        let knows_orphans = caller.is_none() || adopts;
         let search_at = if knows_orphans { Timestamp::NEVER } else { Clock.now() + SEARCH_INTERVAL };
         Ok(Self { command, changes, quits, has_begun: false, search_at, reaps: adopts })
     }

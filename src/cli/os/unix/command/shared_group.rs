@@ -8,7 +8,6 @@ use std::fs::File;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::marks;
 use crate::os::unix::processes::{self, own_group};
 use crate::os::unix::procfs::Process;
 
@@ -21,8 +20,6 @@ pub(super) fn on_terminal() -> Option<Pid> {
 #[derive(Debug, Clone)]
 pub(super) struct SharedGroup {
     pub(super) id: Pid,
-    /// The mark that an adopted process needs in this group. `None`: only the command can have left orphans here.
-    pub(super) mark_of_orphans: Option<String>,
     /// The command and its descendants at the last search. They may have other groups too.
     members: Vec<Process>,
     /// Those that have had SIGTERM.
@@ -32,13 +29,7 @@ pub(super) struct SharedGroup {
 
 impl SharedGroup {
     pub(super) fn new(id: Pid) -> Self {
-        Self {
-            id,
-            mark_of_orphans: None,
-            members: Vec::new(),
-            terminated: HashSet::new(),
-            killed: HashSet::new(),
-        }
+        Self { id, members: Vec::new(), terminated: HashSet::new(), killed: HashSet::new() }
     }
 
     /// Takes in the command that has just started. Only the first call counts: later, its id may belong to another process.
@@ -46,11 +37,6 @@ impl SharedGroup {
         if self.members.is_empty() {
             self.members.extend(processes::read(command));
         }
-    }
-
-    /// Whether a process that this one has adopted is the command's, and not the caller's.
-    pub(super) fn owns_orphan(&self, orphan: Process) -> bool {
-        orphan.group != self.id || self.mark_of_orphans.as_ref().is_none_or(|mark| marks::has(orphan, mark))
     }
 
     pub(super) fn members(&self) -> &[Process] {
