@@ -310,7 +310,10 @@ impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
         let code = match error {
             StartError::NameTaken { swarm, directory, .. } => return name_taken(&swarm, &directory),
-            StartError::Net(_) | StartError::Data(_) | StartError::HalfRestored { .. } => Code::Failed,
+            StartError::Net(_)
+            | StartError::Data(_)
+            | StartError::HalfRestored { .. }
+            | StartError::AlreadyRuns { .. } => Code::Failed,
             StartError::OtherData { .. } => Code::Conflict,
             _ => Code::Usage,
         };

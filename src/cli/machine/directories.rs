@@ -21,7 +21,7 @@ use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
-use roundtable_core::storage::{DataError, OpenError};
+use roundtable_core::storage::{DataDir, DataError, OpenError};
 use roundtable_node::internal::KeptNode;
 pub(crate) use roundtable_node::internal::account::data_directories as all;
 use roundtable_node::internal::account::{LINKS, links};
@@ -231,10 +231,11 @@ let node = directory.node.as_ref()?;
 
     /// The swarm of the best directory that no node uses, if its node held data.
     pub(crate) fn swarm_of_unused_data(&self) -> Option<SwarmId> {
-        let is_used = |it: &Directory| {
-            File::open(it.path.join(LOCK_FILE)).is_ok_and(|lock| lock.try_lock_shared().is_err())
-        };
-        self.fitting.iter().find(|it| !is_used(it)).filter(|it| it.is_weightless() != Some(true))?.swarm()
+        self.fitting
+            .iter()
+            .find(|it| !DataDir::is_locked(&it.path))
+            .filter(|it| it.is_weightless() != Some(true))?
+            .swarm()
     }
 
     /// The best directory. Call it again if another node uses that one.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::SwarmId;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
 use roundtable_core::storage::DataError;
 
@@ -137,12 +137,31 @@ pub enum StartError {
         /// The data directory of the stopped node.
         directory: PathBuf,
     },
+    /// The data directory is a copy of another one, or the reverse, and the node runs with the other directory.
+    #[error(
+        "not started: the node {node} of {} already runs on this machine, with another data directory. One directory \
+         is a copy of the other, and writes would be lost if both ran. To add a node, give it an empty directory. To \
+         use this directory instead, stop that node first.",
+        directory.display()
+    )]
+    #[non_exhaustive]
+    AlreadyRuns {
+        /// The id that both directories have.
+        node: NodeId,
+        /// The data directory whose node was not started.
+        directory: PathBuf,
+    },
     /// Labels that are not allowed.
     #[error(transparent)]
     Label(#[from] roundtable_core::wire::LabelError),
 }
 
 impl StartError {
+    #[doc(hidden)]
+    pub fn already_runs(node: NodeId, directory: PathBuf) -> Self {
+        Self::AlreadyRuns { node, directory }
+    }
+
     #[doc(hidden)]
     pub fn name_taken(swarm: &str, directory: PathBuf) -> Self {
         Self::NameTaken { swarm: swarm.to_owned(), directory }

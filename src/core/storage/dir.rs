@@ -1,11 +1,11 @@
 //! A data directory: its lock, its format and its small files.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
-use super::disk::{Disk, File, Lock, RealDisk, is_full};
+use super::disk::{Disk, File, HeldLock, Lock, RealDisk, is_full};
 use super::format;
 use super::names::{is_of_swarm, is_unfinished, swarm_of};
 use super::patient::PatientDisk;
@@ -110,6 +110,14 @@ impl DataDir {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether a process has a directory open. This changes nothing in the directory.
+    pub fn is_locked(path: &Path) -> bool {
+        let Ok(file) = fs::File::open(path.join(LOCK_FILE)) else { return false };
+        // The guard releases the lock at once, even if a child process has a copy of the file.
+        let probe = HeldLock(file);
+        matches!(probe.0.try_lock_shared(), Err(fs::TryLockError::WouldBlock))
     }
 
     /// Reads a small file of a directory, which another process may have open; `None` if it was never kept.

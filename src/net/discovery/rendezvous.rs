@@ -314,9 +314,9 @@ impl Drop for Registered {
     }
 }
 
-/// The lock of a swarm name. A node holds it while it decides whether to create that swarm.
+/// A lock among the processes of this user, on a swarm's name or on a node's id. It ends when this is dropped.
 #[derive(Debug)]
-pub struct CreationLock {
+pub struct RuntimeLock {
     _files: Vec<File>,
 }
 
@@ -346,18 +346,31 @@ impl Rendezvous {
         Err(first_error.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the user has no profile")))
     }
 
-    /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out.
+    /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out. A node
+    /// holds that lock while it decides whether to create the swarm.
     ///
     /// # Errors
     /// If the lock file can't be opened or locked.
-    pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
+    pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<RuntimeLock>> {
+        self.lock_file(&format!("{}.creating", file_name(swarm)), timeout).await
+    }
+
+    /// Takes the lock that a node holds from its start until it has registered. `None`: another process holds it.
+    ///
+    /// # Errors
+    /// If the lock file can't be opened or locked.
+    pub async fn lock_start(&self, node: NodeId) -> io::Result<Option<RuntimeLock>> {
+        self.lock_file(&format!("{node}.starting"), Duration::ZERO).await
+    }
+
+    async fn lock_file(&self, name: &str, timeout: Duration) -> io::Result<Option<RuntimeLock>> {
         // The lock is taken in all directories: a login session and cron register in different ones, and share only the
         // last.
         let first = self.directory()?;
         let later =
             self.dirs.own.iter().filter(|other| *other != first && make_private_directory(other).is_ok());
         let open = |directory: &Path| {
-            let path = directory.join(format!("{}.creating", file_name(swarm)));
+            let path = directory.join(name);
             PATIENCE
                 .brief()
                 .retry(&path, || private::file().read(true).create(true).truncate(false).open(&path))
@@ -376,7 +389,7 @@ impl Rendezvous {
             Ok(())
         };
         match tokio::time::timeout(timeout, waiting).await {
-            Ok(locked) => locked.map(|()| Some(CreationLock { _files: files })),
+            Ok(locked) => locked.map(|()| Some(RuntimeLock { _files: files })),
             Err(_) => Ok(None),
         }
     }
@@ -390,6 +403,12 @@ impl Rendezvous {
     /// The live nodes of all swarms, in the order of [`nodes`](Self::nodes).
     pub fn all_nodes(&self) -> Vec<Registration> {
         self.live(|_| true, MAX_OF_ALL_SWARMS)
+    }
+
+    /// Whether a live process has registered this node.
+    pub fn is_registered(&self, node: NodeId) -> bool {
+        let node = node.to_string();
+        !self.live(|registration| registration.node == node, 1).is_empty()
     }
 
     /// The directory, if the user has chosen one that keeps its nodes apart from all others.

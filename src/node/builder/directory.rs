@@ -62,9 +62,8 @@ impl Start {
         Ok(Directory { data, identity, swarm })
     }
 
-    /// Opens the data directory, if there is one. First waits for a dropped node that still has it, or the port.
+    /// Opens the data directory, if there is one.
     async fn open_data(&self, store: StoreConfig) -> Result<Option<OpenedData>, StartError> {
-        crate::ending::released(self.options.data_dir.as_deref(), self.options.port).await;
         let Some(path) = self.options.data_dir.clone() else { return Ok(None) };
         if self.options.backup.is_some() {
             // To open a directory changes it.

@@ -1,5 +1,6 @@
 //! The options of a node. `start` starts a node with them.
 
+mod copies;
 mod creation;
 mod directory;
 mod joining;
@@ -29,6 +30,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_core::storage::Progress;
 use roundtable_core::wire::{LabelError, Labels, NodeName};
+use roundtable_net::rendezvous::Rendezvous;
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
@@ -119,6 +121,17 @@ enum RuntimeDirectory {
     None,
     Default,
     At(PathBuf),
+}
+
+impl RuntimeDirectory {
+    /// `None`: the node uses no runtime directory.
+    fn open(&self) -> Option<std::io::Result<Rendezvous>> {
+        match self {
+            Self::None => None,
+            Self::Default => Some(Rendezvous::open(None)),
+            Self::At(directory) => Some(Rendezvous::open(Some(directory.clone()))),
+        }
+    }
 }
 
 impl Default for NodeBuilder {

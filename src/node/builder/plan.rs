@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::RuntimeDirectory;
 use super::directory::{Directory, warn_unless_private};
 use super::secret::ChosenSecret;
 use super::start::Start;
@@ -56,6 +55,13 @@ impl Start {
             }
             None => (None, Vec::new()),
         };
+        // The original may have registered since `claim_id`, if it has not taken the lock of its id, as 0.2.0 doesn't.
+        let me = directory.identity.node_id();
+        if let Some(data) = &directory.data
+            && others.iter().any(|other| other.node == me.to_string())
+        {
+            return Err(StartError::already_runs(me, data.path().to_owned()));
+        }
         let apart = rendezvous.as_ref().and_then(Rendezvous::apart);
         let chosen = self.choose_secret(&without_tests(others.clone(), apart));
         let reach = self.choose_reach(chosen.secret.is_some());
@@ -112,12 +118,9 @@ impl Start {
 
     /// Opens the runtime directory, if the node uses one.
     fn rendezvous(&self) -> Option<Rendezvous> {
-        let directory = match &self.options.runtime_directory {
-            RuntimeDirectory::None => return None,
-            RuntimeDirectory::Default => None,
-            RuntimeDirectory::At(directory) => Some(directory.clone()),
-        };
-        Rendezvous::open(directory)
+        self.options
+            .runtime_directory
+            .open()?
             .inspect(|rendezvous| rendezvous.apart().into_iter().for_each(warn_unless_private))
             .inspect_err(|error| tracing::warn!(%error, "no runtime directory: local commands will not find this node"))
             .ok()

@@ -1,5 +1,5 @@
 //! Starts a node, in three steps: it reads the data directory (`directory`), decides what the options leave open (`plan`),
-//! and opens the ports (`launch`).
+//! and opens the ports (`launch`). Before that, it checks that the node doesn't run already (`copies`).
 //!
 //! A start never changes the user's options. Where the directory fills one in, a method of [`Start`] combines the two.
 
@@ -59,8 +59,12 @@ impl Start {
         let (memory_limit, store) = self.memory(shares);
         let resources = Resources { machine, shares, memory_limit };
 
+        // A node that this process has dropped may still have the directory or the port.
+        crate::ending::released(self.options.data_dir.as_deref(), self.options.port).await;
+        let claim = self.claim_id().await?;
         let directory = self.read_directory(store).await?;
         let plan = self.decide(&directory).await?;
+        drop(claim);
         self.launch(directory, plan, &resources).await
     }
 

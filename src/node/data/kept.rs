@@ -10,8 +10,9 @@ use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::storage::{DataDir, FileError};
+use roundtable_core::storage::{DataDir, FileError, IDENTITY_FILE};
 use roundtable_core::wire::{Lineage, Rival, RivalKind};
+use roundtable_net::Identity;
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";
@@ -75,6 +76,12 @@ impl KeptNode {
     /// Whether the node last ran in this separate runtime directory, or with `None`, in a usual one.
     pub fn ran_in(&self, apart: Option<&Path>) -> bool {
         self.apart == apart.map(recorded)
+    }
+
+    /// The id of the node of a data directory. `None`: it has none yet, or the directory can't be read.
+    pub(crate) fn id(path: &Path) -> Option<NodeId> {
+        let bytes = DataDir::peek(path, IDENTITY_FILE).ok()??;
+        Some(Identity::from_bytes(bytes.try_into().ok()?).node_id())
     }
 
     /// Where the node of a data directory last listened.

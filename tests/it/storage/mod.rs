@@ -5,6 +5,7 @@ mod large_partition;
 mod restarts;
 
 mod lab {
+    mod copies;
     mod crashes;
     mod damaged_directories;
     mod default_directory;
