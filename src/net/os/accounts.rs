@@ -2,9 +2,12 @@
 //!
 //! Linux finds the client's socket by its addresses in a hash table, so the cost doesn't grow with the number of
 //! sockets. See `sock_diag(7)`.
+//!
+//! In a user namespace, Linux reports all accounts that the namespace doesn't map as one *overflow id*, which is usually
+//! that of `nobody`. There, that id identifies no account, even if this process has it. See `user_namespaces(7)`.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::{fs, io};
 
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::SockDiagMessage;
@@ -18,10 +21,18 @@ use netlink_sys::Socket;
 const RESPONSE_BYTES: usize = 4096;
 /// The cookie of a request that names a socket only by its addresses.
 const ANY_COOKIE: [u8; 8] = [0xff; 8];
+/// The overflow id, unless the administrator has changed it.
+const DEFAULT_OVERFLOW_ID: u32 = 65534;
+/// The number of user ids. The initial user namespace maps all of them.
+const ALL_IDS: u64 = u32::MAX as u64;
 
 /// Asks the system for the accounts of a port's clients.
 #[derive(Debug)]
-pub struct Accounts(Socket);
+pub struct Accounts {
+    socket: Socket,
+    /// The id that stands for all unmapped accounts. `None`: every account has its own id.
+    overflow_id: Option<u32>,
+}
 
 impl Accounts {
     /// For the port that listens at this address.
@@ -33,10 +44,25 @@ impl Accounts {
         // The kernel responds before `send` returns. With a connection, no process can respond in its place.
         socket.set_nonblocking(true)?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
-        let mut accounts = Self(socket);
+        let mut accounts = Self { socket, overflow_id: overflow_id() };
         // A kernel without this feature finds no socket at all.
         accounts.find(listener, SocketAddr::new(listener.ip(), 0))?;
         Ok(accounts)
+    }
+
+    /// Checks that the account of this process can be told from others.
+    ///
+    /// # Errors
+    /// If this process has the overflow id of its user namespace.
+    pub fn check_own(&self) -> io::Result<()> {
+        let own = rustix::process::geteuid().as_raw();
+        if self.overflow_id == Some(own) {
+            let cause = format!(
+                "this process has the uid {own}, which also stands for every account outside its user namespace"
+            );
+            return Err(io::Error::other(cause));
+        }
+        Ok(())
     }
 
     /// Whether the client of a connection has the account of this process, or is root. A client that has closed its
@@ -51,7 +77,7 @@ impl Accounts {
         // If the client's socket is gone, the kernel describes any socket that listens on its port.
         let is_connected = [TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2].contains(&socket.state);
         // A closed socket has no inode, and may show the id of root.
-        (is_connected && socket.inode != 0).then_some(socket.uid)
+        (is_connected && socket.inode != 0).then_some(socket.uid).filter(|id| Some(*id) != self.overflow_id)
     }
 
     fn find(&mut self, source: SocketAddr, destination: SocketAddr) -> io::Result<InetResponseHeader> {
@@ -74,15 +100,32 @@ impl Accounts {
         request.finalize();
         let mut bytes = vec![0; request.buffer_len()];
         request.serialize(&mut bytes);
-        self.0.send(&bytes, 0)?;
+        self.socket.send(&bytes, 0)?;
         let mut response = [0; RESPONSE_BYTES];
-        let length = self.0.recv(&mut response, 0)?;
+        let length = self.socket.recv(&mut response, 0)?;
         match NetlinkMessage::deserialize(&response[..length]).map_err(io::Error::other)?.payload {
             NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) => Ok(found.header),
             NetlinkPayload::Error(error) => Err(error.to_io()),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
+}
+
+/// The overflow id, unless the user namespace of this process is known to map all accounts.
+fn overflow_id() -> Option<u32> {
+    let is_complete = match fs::read_to_string("/proc/self/uid_map") {
+        Ok(map) => maps_all_ids(&map),
+        // A kernel without user namespaces has no such file.
+        Err(error) => error.kind() == io::ErrorKind::NotFound && fs::exists("/proc/self").unwrap_or(false),
+    };
+    let configured = || fs::read_to_string("/proc/sys/kernel/overflowuid").ok()?.trim().parse().ok();
+    (!is_complete).then(|| configured().unwrap_or(DEFAULT_OVERFLOW_ID))
+}
+
+/// Reads a file `uid_map`. Each line is a range of ids, and ends with the length of that range.
+fn maps_all_ids(map: &str) -> bool {
+    let lengths = map.lines().filter_map(|range| range.split_whitespace().last()?.parse::<u64>().ok());
+    lengths.sum::<u64>() == ALL_IDS
 }
 
 #[cfg(test)]
@@ -110,6 +153,19 @@ mod tests {
             assert!(accounts.is_own(local, peer), "{dialled}");
             drop(client);
             assert_eq!(accounts.owner(local, peer), None, "{dialled}");
+        }
+    }
+
+    #[test]
+    fn only_a_map_of_all_ids_is_complete() {
+        for (map, is_complete) in [
+            ("         0          0 4294967295\n", true),
+            ("0 1 1\n1 0 1\n2 2 4294967293\n", true),
+            ("0 100000 65536\n", false),
+            ("65534 1000 1\n", false),
+            ("", false),
+        ] {
+            assert_eq!(maps_all_ids(map), is_complete, "{map}");
         }
     }
 

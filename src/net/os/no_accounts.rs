@@ -16,6 +16,14 @@ impl Accounts {
         Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux can"))
     }
 
+    /// Checks that the account of this process can be told from others.
+    ///
+    /// # Errors
+    /// Always.
+    pub fn check_own(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Whether the client of a connection has the account of this process, or is root.
     pub fn is_own(&mut self, _local: SocketAddr, _peer: SocketAddr) -> bool {
         false

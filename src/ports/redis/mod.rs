@@ -263,7 +263,12 @@ fn accounts_at(address: SocketAddr) -> Option<Accounts> {
              with NOAUTH. Give --redis-password-file, or --redis-all-accounts to serve every account of this machine."
         );
     };
-    Accounts::at(address).inspect_err(warn).ok()
+    let accounts = Accounts::at(address).inspect_err(warn).ok()?;
+    // The port may still recognise root.
+    if let Err(error) = accounts.check_own() {
+        warn(&error);
+    }
+    Some(accounts)
 }
 
 /// Whether a client has the account of this process, or is root.

@@ -5,6 +5,7 @@ use crate::fixtures::lab::process::Process;
 use crate::fixtures::lab::script::one_node;
 use crate::fixtures::lab::{LIMIT, Lab};
 use crate::fixtures::program::has;
+use crate::fixtures::skip::skip;
 
 const PORT: &str = "--redis 0 --redis-timeout 1m";
 
@@ -57,6 +58,37 @@ fn a_port_serves_its_own_account_and_root_and_with_the_option_all() {
         let port = port_of(&mut server);
         let said = [&*owner, "", &other].map(|account| responses(&lab, account, &port, &["GET k"])).concat();
         assert_eq!(first_words(&said), ["v", "v", for_other]);
+    }
+}
+
+#[test]
+fn the_id_of_nobody_is_an_account_only_outside_a_user_namespace() {
+    let Some(owner) = as_account(61001).filter(|_| has("redis-cli")) else { return };
+    let [other, nobody] = [61002, 65534].map(|id| as_account(id).unwrap());
+    let lab = one_node();
+    let probe = format!("grep -q 4294967295 /proc/self/uid_map && {owner} unshare --user true");
+    if lab.try_script(0, &probe).code != Some(0) {
+        return skip("the tests run in a user namespace, or can't create one");
+    }
+    lab.put(0, "k", "v");
+    lab.script(0, r#"chmod 711 .; install -m 755 "$0" program; "$0" ticket >ticket"#);
+    // How the port runs, its own account, and the responses to that account and to another one.
+    for (start, own, expected) in [
+        (format!("{owner} unshare --map-user=65534"), &owner, ["NOAUTH", "NOAUTH"]),
+        (format!("{owner} unshare --user"), &owner, ["NOAUTH", "NOAUTH"]),
+        (format!("{owner} unshare --map-user=1000"), &owner, ["v", "NOAUTH"]),
+        (nobody.clone(), &nobody, ["v", "NOAUTH"]),
+    ] {
+        let line = format!("export ROUNDTABLE_SERVER=$(cat ticket); exec {start} ./program serve {PORT}");
+        let mut server = lab.start_script(0, "serve", &line);
+        let port = port_of(&mut server);
+        let said = [own, &other].map(|account| responses(&lab, account, &port, &["GET k"])).concat();
+        assert_eq!(first_words(&said), expected, "{start}");
+        if expected[0] == "NOAUTH" {
+            server.says("outside its user namespace", LIMIT);
+        } else {
+            assert!(!server.output().contains("can't tell"), "{start}");
+        }
     }
 }
 
