@@ -79,7 +79,7 @@ impl KeptNode {
     }
 
     /// The id of the node of a data directory. `None`: it has none yet, or the directory can't be read.
-    pub(crate) fn id(path: &Path) -> Option<NodeId> {
+    pub fn id(path: &Path) -> Option<NodeId> {
         let bytes = DataDir::peek(path, IDENTITY_FILE).ok()??;
         Some(Identity::from_bytes(bytes.try_into().ok()?).node_id())
     }

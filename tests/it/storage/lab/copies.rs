@@ -46,6 +46,22 @@ fn a_copy_is_refused_and_unchanged_while_its_original_runs() {
 
 #[test]
 #[ignore = "slow"]
+fn a_refused_copy_leaves_its_code_to_another_node() {
+    let Some(mut lab) = Lab::machine_without_network().map(with_copies) else { return };
+    let mut inviter = lab.invite(0, "invite");
+    let (code, address) = (inviter.code().to_string(), lab.says(0, " listens on "));
+    let address = address.split([' ', ',']).find(|word| word.starts_with("127.0.0.1:")).expect("an address");
+    let flags = ["--port", "0", "--join", &code, "--join", address];
+    lab.up_durable_with(1, &flags);
+    assert_eq!(outcome(&mut lab, 1), Some(1));
+    lab.node(1).says(REFUSAL, Duration::ZERO);
+    lab.script(0, "diff -r data1 data2");
+    lab.up_durable_with(3, &flags);
+    inviter.used();
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_copy_is_refused_while_the_last_release_runs_its_original() {
     let Some(program) = released() else { return };
     let mut lab = Lab::this_machine();

@@ -16,9 +16,9 @@ use crate::output::advice::Aim;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::StartError;
-use roundtable_core::id::SwarmId;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::storage::{DataDir, DataError};
-use roundtable_net::rendezvous::{running_here, swarms_here};
+use roundtable_net::rendezvous::{Rendezvous, running_here, swarms_here};
 use roundtable_node::internal::{KeptNode, machine_id};
 
 const CODE_HAS_SECRET: &str = "a code brings the swarm's secret with it. Leave --secret-file and ROUNDTABLE_SECRET out, or join by an \
@@ -83,7 +83,9 @@ impl Up {
         if !asked.new && !asked.in_memory {
             note_earlier_joins(target);
         }
-        self.data_dir.as_deref().map_or(Ok(()), check_directory)
+        let Some(path) = &self.data_dir else { return Ok(()) };
+        check_original(path, target)?;
+        check_directory(path)
     }
 
     /// Whether the node will be the first one of a new swarm with a secret that no other machine knows.
@@ -173,6 +175,16 @@ impl StartPlan {
             reserved: self.reserved.clone(),
             replaces: self.new.then(|| self.swarm_name().to_owned()),
         }
+    }
+}
+
+/// Fails if this is the copy of a data directory whose node runs on this machine.
+fn check_original(path: &Path, target: &Target) -> Result<(), StartError> {
+    let runs =
+        |node: &NodeId| Rendezvous::open(target.runtime_dir.clone()).is_ok_and(|it| it.is_registered(*node));
+    match KeptNode::id(path).filter(runs) {
+        Some(node) if !DataDir::is_locked(path) => Err(StartError::already_runs(node, path.to_owned())),
+        _ => Ok(()),
     }
 }
 
