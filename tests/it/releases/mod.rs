@@ -5,7 +5,7 @@ mod first_format;
 
 /// It uses all that the last release has documented, so that it compiles is the test.
 #[rustfmt::skip]
-#[path = "../../released/0.1.10/interface.rs"]
+#[path = "../../released/0.2.0/interface.rs"]
 mod interface;
 
 mod lab {

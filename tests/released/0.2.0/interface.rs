@@ -4,7 +4,7 @@
 
 fn is_send<T: Send>(it: T) -> T { it }
 
-const _: () = { use roundtable::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, Reach, RecordError, RecordSink, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, backups, channels, collections, computing, datasets, docs, hangup_signal, http, keys, locks, members, nodes, redis, registry, shards, shutdown_signal, sum, swarm, tickets, tls, transactions, transport}; };
+const _: () = { use roundtable::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, backups, channels, collections, computing, datasets, docs, hangup_signal, http, keys, locks, members, nodes, redis, registry, shards, shutdown_signal, sum, swarm, tickets, tls, transactions, transport}; };
 const _: () = { use roundtable::backups::{BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets}; };
 const _: () = { use roundtable::channels::{Message, Subscription, SubscriptionBuilder}; };
 const _: () = { use roundtable::collections::{Database, Hash, List, Set, SortedSet, Take}; };
@@ -19,14 +19,14 @@ const _: () = { use roundtable::nodes::{AddressError, ConnectError, Connection, 
 const _: () = { use roundtable::redis::{Address, BindError, DEFAULT_PORT, DEFAULT_TIMEOUT, Listener, Password, Server}; };
 const _: () = { use roundtable::registry::{Mirror, MirrorBuilder, MirrorChange, Registration, RegistrationBuilder}; };
 const _: () = { use roundtable::shards::{Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards, hangup_signal, shutdown_signal}; };
-const _: () = { use roundtable::swarm::{GrowError, KeyPlacement, KeyRule, Level, MemberState, MemberView, MemoryStatus, NodeId, NodeProgram, NodeStatus, ParseIdError, PartitionId, PartitionStatus, StorageStatus, SwarmId, SwarmState, SwarmView, UpgradeError, UpgradeStatus}; };
+const _: () = { use roundtable::swarm::{GrowError, KeyPlacement, KeyRule, Level, MemberState, MemberView, MemoryStatus, NodeId, NodeProgram, NodeStatus, ParseIdError, PartitionId, PartitionStatus, RecoveryError, RecoveryReport, StorageStatus, SwarmId, SwarmRecovery, SwarmState, SwarmView, UpgradeError, UpgradeStatus}; };
 const _: () = { use roundtable::tickets::{AccessChanged, Grant, Hidden, Invitation, InvitationState, Rights, Secret, SecretError, Ticket, TicketError, TicketId}; };
 const _: () = { use roundtable::tls::{Certificate, CertificateError}; };
 const _: () = { use roundtable::transactions::{Attempt, AttemptValues, Change, Committed, Condition, Transaction, TransactionError}; };
 const _: () = { use roundtable::transport::{AnyRpc, Erasable, Net, NodeRpc, Rpc}; };
 const _: () = { use roundtable_cli::{log, run}; };
-const _: () = { use roundtable_client::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, RecordError, RecordSink, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmState, SwarmView, Take, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
-const _: () = { use roundtable_node::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_PARTITIONS, DEFAULT_SWARM, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_SWARM_NAME_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, REPLICAS, RESTORE_LEAP, Reach, RecordError, RecordSink, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
+const _: () = { use roundtable_client::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
+const _: () = { use roundtable_node::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_PARTITIONS, DEFAULT_SWARM, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_SWARM_NAME_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, REPLICAS, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
 const _: () = { use roundtable_ports::{http, redis, tls}; };
 const _: () = { use roundtable_ports::http::{Access, Address, BindError, DEFAULT_PORT, Listener, Server, Token}; };
 const _: () = { use roundtable_ports::redis::{Address, BindError, DEFAULT_PORT, DEFAULT_TIMEOUT, Listener, Password, Server}; };
@@ -80,6 +80,7 @@ const _: () = {
     fn subscribe<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl AsRef<[u8]>) -> roundtable::channels::SubscriptionBuilder { <roundtable::Client<R>>::subscribe(this, channel) }
     async fn publish<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl Send + AsRef<[u8]>, message: impl Send + AsRef<[u8]>) -> Result<(), roundtable::KeyError> { is_send(<roundtable::Client<R>>::publish(this, channel, message)).await }
     fn shards<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, name: impl AsRef<[u8]>) -> roundtable::shards::Shards { <roundtable::Client<R>>::shards(this, name) }
+    async fn take_over<R: roundtable::transport::Rpc, F: tokio::io::AsyncRead + tokio::io::AsyncSeek + Unpin + Send>(this: &roundtable::Client<R>, file: &mut F, progress: impl std::ops::FnMut(roundtable::backups::RestoreProgress) + Send) -> Result<roundtable::backups::RestoreSummary, roundtable::backups::RestoreError> { is_send(<roundtable::Client<R>>::take_over(this, file, progress)).await }
     async fn connect(to: impl Send + Into<String>) -> Result<roundtable::Client<roundtable::transport::Net>, roundtable::nodes::ConnectError> { is_send(<roundtable::Client<roundtable::transport::Net>>::connect(to)).await }
     fn erased<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::Client { <roundtable::Client<R>>::erased(this) }
     fn with_deadline<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, deadline: std::time::Duration) -> roundtable::Client<R> { <roundtable::Client<R>>::with_deadline(this, deadline) }
@@ -90,6 +91,8 @@ const _: () = {
     async fn node_names<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<std::collections::BTreeMap<roundtable::swarm::NodeId, String>, roundtable::Error> { is_send(<roundtable::Client<R>>::node_names(this)).await }
     async fn locate<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl Send + AsRef<[u8]>) -> Result<roundtable::swarm::KeyPlacement, roundtable::Error> { is_send(<roundtable::Client<R>>::locate(this, key)).await }
     fn members<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::members::Members { <roundtable::Client<R>>::members(this) }
+    async fn set_labels<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, labels: roundtable::members::Labels) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client<R>>::set_labels(this, node, labels)).await }
+    async fn remove_label<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, name: &str) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client<R>>::remove_label(this, node, name)).await }
     fn job<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, program: &str) -> roundtable::computing::Job<R> { <roundtable::Client<R>>::job(this, program) }
     fn job_of<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, program: roundtable::computing::ProgramRef) -> roundtable::computing::Job<R> { <roundtable::Client<R>>::job_of(this, program) }
     fn sort<R: roundtable::transport::Rpc, I, O>(this: &roundtable::Client<R>, input: impl roundtable::keys::IntoBytes<I>, output: impl roundtable::keys::IntoBytes<O>, order: roundtable::computing::Order) -> roundtable::computing::Sort<R> { <roundtable::Client<R>>::sort(this, input, output, order) }
@@ -117,6 +120,7 @@ const _: () = {
     async fn stop<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::stop(this, node)).await }
     async fn recover<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, partition: roundtable::swarm::PartitionId, empty: bool) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::recover(this, node, partition, empty)).await }
     fn invite<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, ticket: impl Into<String>) -> roundtable::tickets::Invitation<R> { <roundtable::Client<R>>::invite(this, node, ticket) }
+    fn recovery<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::swarm::SwarmRecovery { <roundtable::Client<R>>::recovery(this) }
     fn _traits(it: roundtable::Client<roundtable::Net>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
@@ -298,6 +302,8 @@ const _: () = {
         roundtable::backups::RestoreError::Exhausted {  } => {  }
         roundtable::backups::RestoreError::Store { 0: _0 } => { let _: roundtable::Error = _0; }
         roundtable::backups::RestoreError::Interrupted { keys: _keys, of: _of, error: _error } => { let _: u64 = _keys; let _: u64 = _of; let _: Box<roundtable::backups::RestoreError> = _error; }
+        roundtable::backups::RestoreError::SameNameAndSecret {  } => {  }
+        roundtable::backups::RestoreError::OriginalServes {  } => {  }
         roundtable::backups::RestoreError::Dataset { name: _name, reason: _reason } => { let _: Vec<u8> = _name; let _: String = _reason; }
         _ => {}
     } }
@@ -312,7 +318,7 @@ const _: () = {
 };
 
 const _: () = {
-    fn _fields(it: roundtable::backups::RestoreSummary) { let roundtable::backups::RestoreSummary { swarm: _swarm, name: _name, keys: _keys, before: _before, kept: _kept, above: _above, datasets: _datasets, scripts: _scripts, datasets_kept: _datasets_kept, stale: _stale, missing: _missing, tickets: _tickets, .. } = it; let _: roundtable::swarm::SwarmId = _swarm; let _: String = _name; let _: u64 = _keys; let _: u64 = _before; let _: u64 = _kept; let _: roundtable::keys::Version = _above; let _: u64 = _datasets; let _: u64 = _scripts; let _: u64 = _datasets_kept; let _: bool = _stale; let _: Vec<roundtable::swarm::PartitionId> = _missing; let _: u64 = _tickets; }
+    fn _fields(it: roundtable::backups::RestoreSummary) { let roundtable::backups::RestoreSummary { swarm: _swarm, name: _name, keys: _keys, before: _before, kept: _kept, expired: _expired, above: _above, datasets: _datasets, scripts: _scripts, datasets_kept: _datasets_kept, stale: _stale, missing: _missing, tickets: _tickets, .. } = it; let _: roundtable::swarm::SwarmId = _swarm; let _: String = _name; let _: u64 = _keys; let _: u64 = _before; let _: u64 = _kept; let _: Option<u64> = _expired; let _: roundtable::keys::Version = _above; let _: u64 = _datasets; let _: u64 = _scripts; let _: u64 = _datasets_kept; let _: bool = _stale; let _: Vec<roundtable::swarm::PartitionId> = _missing; let _: u64 = _tickets; }
     fn _traits(it: roundtable::backups::RestoreSummary) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
@@ -694,6 +700,8 @@ const _: () = {
     fn name<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> &[u8] { <roundtable::datasets::Dataset<R>>::name(this) }
     async fn info<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<Option<roundtable::datasets::SealedDataset>, roundtable::Error> { is_send(<roundtable::datasets::Dataset<R>>::info(this)).await }
     async fn create<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::create(this, format)).await }
+    async fn replace<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::replace(this, format)).await }
+    async fn replace_if_version<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, expected: Option<roundtable::keys::Version>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::replace_if_version(this, expected, format)).await }
     async fn read<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<roundtable::datasets::DatasetReader<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::read(this)).await }
     async fn remove<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<bool, roundtable::Error> { is_send(<roundtable::datasets::Dataset<R>>::remove(this)).await }
     fn _traits(it: roundtable::datasets::Dataset<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
@@ -711,6 +719,10 @@ const _: () = {
         roundtable::datasets::DatasetError::BlockMissing { number: _number } => { let _: u32 = _number; }
         roundtable::datasets::DatasetError::Dissolved {  } => {  }
         roundtable::datasets::DatasetError::Store { 0: _0 } => { let _: roundtable::Error = _0; }
+        roundtable::datasets::DatasetError::Removed {  } => {  }
+        roundtable::datasets::DatasetError::Replaced {  } => {  }
+        roundtable::datasets::DatasetError::Conflict { version: _version } => { let _: Option<roundtable::keys::Version> = _version; }
+        roundtable::datasets::DatasetError::NoRecords {  } => {  }
         _ => {}
     } }
     fn outcome(this: &roundtable::datasets::DatasetError) -> roundtable::Outcome { <roundtable::datasets::DatasetError>::outcome(this) }
@@ -725,8 +737,9 @@ const _: () = {
 
 const _: () = {
     fn summary<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetReader<R>) -> roundtable::datasets::DatasetSummary { <roundtable::datasets::DatasetReader<R>>::summary(this) }
+    fn version<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetReader<R>) -> roundtable::keys::Version { <roundtable::datasets::DatasetReader<R>>::version(this) }
     fn blocks<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetReader<R>) -> impl futures::stream::Stream<Item = Result<bytes::Bytes, roundtable::datasets::DatasetError>> + Send + 'static { <roundtable::datasets::DatasetReader<R>>::blocks(this) }
-    fn _traits(it: roundtable::datasets::DatasetReader<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn _traits(it: roundtable::datasets::DatasetReader<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncRead { it }
 };
 
 const _: () = {
@@ -735,12 +748,13 @@ const _: () = {
 };
 
 const _: () = {
+    fn or_bytes<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) -> roundtable::datasets::DatasetWriter<R> { <roundtable::datasets::DatasetWriter<R>>::or_bytes(this) }
     async fn write<R: roundtable::transport::Rpc>(this: &mut roundtable::datasets::DatasetWriter<R>, bytes: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::write(this, bytes)).await }
     async fn write_record<R: roundtable::transport::Rpc>(this: &mut roundtable::datasets::DatasetWriter<R>, content: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::write_record(this, content)).await }
     fn kept_bytes<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetWriter<R>) -> u64 { <roundtable::datasets::DatasetWriter<R>>::kept_bytes(this) }
     async fn finish<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) -> Result<roundtable::datasets::DatasetSummary, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::finish(this)).await }
     async fn abort<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) { is_send(<roundtable::datasets::DatasetWriter<R>>::abort(this)).await }
-    fn _traits(it: roundtable::datasets::DatasetWriter<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn _traits(it: roundtable::datasets::DatasetWriter<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncWrite { it }
 };
 
 const _: () = {
@@ -748,7 +762,8 @@ const _: () = {
         roundtable::datasets::Format::Lines {  } => {  }
         roundtable::datasets::Format::Records {  } => {  }
         roundtable::datasets::Format::Csv {  } => {  }
-        _ => {} // An upgrade step in the changelog of 0.2.0.
+        roundtable::datasets::Format::Bytes {  } => {  }
+        _ => {}
     } }
     fn append(this: roundtable::datasets::Format, out: &mut Vec<u8>, content: &[u8]) { <roundtable::datasets::Format>::append(this, out, content) }
     fn encoded_len(this: roundtable::datasets::Format, content: &[u8]) -> usize { <roundtable::datasets::Format>::encoded_len(this, content) }
@@ -1184,6 +1199,7 @@ const _: () = {
         roundtable::nodes::ConnectError::SeveralSwarms { swarm: _swarm, found: _found } => { let _: String = _swarm; let _: Vec<String> = _found; }
         roundtable::nodes::ConnectError::RuntimeDirectory { 0: _0 } => { let _: std::io::Error = _0; }
         roundtable::nodes::ConnectError::Unreachable { swarm: _swarm, reasons: _reasons } => { let _: String = _swarm; let _: Vec<String> = _reasons; }
+        roundtable::nodes::ConnectError::OtherSwarm { wanted: _wanted, found: _found, .. } => { let _: roundtable::swarm::SwarmId = _wanted; let _: roundtable::swarm::SwarmId = _found; }
         roundtable::nodes::ConnectError::Start { 0: _0 } => { let _: roundtable::nodes::StartError = _0; }
         roundtable::nodes::ConnectError::Net { 0: _0 } => { let _: roundtable::nodes::NetError = _0; }
         _ => {}
@@ -1308,6 +1324,8 @@ const _: () = {
         roundtable::nodes::NodeEvent::Removed {  } => {  }
         roundtable::nodes::NodeEvent::MemberStopped { node: _node } => { let _: roundtable::swarm::NodeId = _node; }
         roundtable::nodes::NodeEvent::OnlyDialsOut {  } => {  }
+        roundtable::nodes::NodeEvent::NotCreated { directory: _directory } => { let _: std::path::PathBuf = _directory; }
+        roundtable::nodes::NodeEvent::OtherSwarm { wanted: _wanted, found: _found } => { let _: roundtable::swarm::SwarmId = _wanted; let _: roundtable::swarm::SwarmId = _found; }
         _ => {}
     } }
     fn _traits(it: roundtable::nodes::NodeEvent) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
@@ -1369,6 +1387,7 @@ const _: () = {
         roundtable::nodes::StartError::HoldsData {  } => {  }
         roundtable::nodes::StartError::HalfRestored { path: _path } => { let _: String = _path; }
         roundtable::nodes::StartError::OtherData { path: _path } => { let _: String = _path; }
+        roundtable::nodes::StartError::NameTaken { swarm: _swarm, directory: _directory, .. } => { let _: String = _swarm; let _: std::path::PathBuf = _directory; }
         roundtable::nodes::StartError::Label { 0: _0 } => { let _: roundtable::members::LabelError = _0; }
         _ => {}
     } }
@@ -1409,6 +1428,7 @@ const _: () = {
 
 const _: () = {
     async fn bind(address: roundtable::redis::Address, password: Option<roundtable::redis::Password>) -> Result<roundtable::redis::Listener, roundtable::redis::BindError> { is_send(<roundtable::redis::Listener>::bind(address, password)).await }
+    fn all_accounts(this: roundtable::redis::Listener) -> roundtable::redis::Listener { <roundtable::redis::Listener>::all_accounts(this) }
     fn timeout(this: roundtable::redis::Listener, timeout: std::time::Duration) -> roundtable::redis::Listener { <roundtable::redis::Listener>::timeout(this, timeout) }
     fn tls(this: roundtable::redis::Listener, certificate: roundtable::tls::Certificate) -> roundtable::redis::Listener { <roundtable::redis::Listener>::tls(this, certificate) }
     fn serve<R: roundtable::transport::Rpc>(this: roundtable::redis::Listener, client: &roundtable::Client<R>) -> roundtable::redis::Server { <roundtable::redis::Listener>::serve(this, client) }
@@ -1594,6 +1614,7 @@ const _: () = {
     const FOUR: roundtable::swarm::Level = <roundtable::swarm::Level>::FOUR;
     const FIVE: roundtable::swarm::Level = <roundtable::swarm::Level>::FIVE;
     const SIX: roundtable::swarm::Level = <roundtable::swarm::Level>::SIX;
+    const SEVEN: roundtable::swarm::Level = <roundtable::swarm::Level>::SEVEN;
     const LATEST: roundtable::swarm::Level = <roundtable::swarm::Level>::LATEST;
     fn get(this: roundtable::swarm::Level) -> u8 { <roundtable::swarm::Level>::get(this) }
     fn _traits(it: roundtable::swarm::Level) -> impl Clone + Copy + Default + Send + Sync + Unpin + serde::Serialize + serde::de::DeserializeOwned + std::cmp::Eq + std::cmp::Ord + std::cmp::PartialEq + std::cmp::PartialOrd + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
@@ -1655,6 +1676,24 @@ const _: () = {
 };
 
 const _: () = {
+    fn _variants(it: roundtable::swarm::RecoveryError) { match it {
+        roundtable::swarm::RecoveryError::NoPartition { wrong: _wrong, last: _last } => { let _: roundtable::swarm::PartitionId = _wrong; let _: u32 = _last; }
+        roundtable::swarm::RecoveryError::HasGrown {  } => {  }
+        roundtable::swarm::RecoveryError::Dissolved {  } => {  }
+        roundtable::swarm::RecoveryError::Client { 0: _0 } => { let _: roundtable::Error = _0; }
+        _ => {}
+    } }
+    fn _traits(it: roundtable::swarm::RecoveryError) -> impl Clone + From<roundtable::Error> + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+};
+
+const _: () = {
+    fn down(this: &roundtable::swarm::RecoveryReport) -> Vec<roundtable::swarm::PartitionId> { <roundtable::swarm::RecoveryReport>::down(this) }
+    fn recovered(this: &roundtable::swarm::RecoveryReport) -> Vec<roundtable::swarm::PartitionId> { <roundtable::swarm::RecoveryReport>::recovered(this) }
+    fn is_lossless(this: &roundtable::swarm::RecoveryReport) -> bool { <roundtable::swarm::RecoveryReport>::is_lossless(this) }
+    fn _traits(it: roundtable::swarm::RecoveryReport) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+};
+
+const _: () = {
     fn _fields(it: roundtable::swarm::StorageStatus) { let roundtable::swarm::StorageStatus { path: _path, full: _full, fsyncs: _fsyncs, bytes_written: _bytes_written, log_bytes: _log_bytes, snapshot_bytes: _snapshot_bytes } = it; let _: String = _path; let _: bool = _full; let _: u64 = _fsyncs; let _: u64 = _bytes_written; let _: u64 = _log_bytes; let _: u64 = _snapshot_bytes; }
     fn _traits(it: roundtable::swarm::StorageStatus) -> impl Clone + Default + Send + Sync + Unpin + serde::Serialize + serde::de::DeserializeOwned + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
@@ -1665,6 +1704,14 @@ const _: () = {
     fn key_rule(this: roundtable::swarm::SwarmId) -> roundtable::swarm::KeyRule { <roundtable::swarm::SwarmId>::key_rule(this) }
     fn placed_by(this: roundtable::swarm::SwarmId, key: &[u8]) -> &[u8] { <roundtable::swarm::SwarmId>::placed_by(this, key) }
     fn _traits(it: roundtable::swarm::SwarmId) -> impl Clone + Copy + Send + Sync + Unpin + serde::Serialize + serde::de::DeserializeOwned + std::cmp::Eq + std::cmp::Ord + std::cmp::PartialEq + std::cmp::PartialOrd + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe + std::str::FromStr { it }
+};
+
+const _: () = {
+    fn partitions(this: roundtable::swarm::SwarmRecovery, partitions: impl std::iter::IntoIterator<Item = roundtable::swarm::PartitionId>) -> roundtable::swarm::SwarmRecovery { <roundtable::swarm::SwarmRecovery>::partitions(this, partitions) }
+    fn abandon_lost(this: roundtable::swarm::SwarmRecovery) -> roundtable::swarm::SwarmRecovery { <roundtable::swarm::SwarmRecovery>::abandon_lost(this) }
+    async fn examine(this: &roundtable::swarm::SwarmRecovery) -> Result<roundtable::swarm::RecoveryReport, roundtable::swarm::RecoveryError> { is_send(<roundtable::swarm::SwarmRecovery>::examine(this)).await }
+    async fn force(this: &roundtable::swarm::SwarmRecovery) -> Result<roundtable::swarm::RecoveryReport, roundtable::swarm::RecoveryError> { is_send(<roundtable::swarm::SwarmRecovery>::force(this)).await }
+    fn _traits(it: roundtable::swarm::SwarmRecovery) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
