@@ -7,16 +7,17 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::dataset::{Format, Manifest};
-use roundtable::id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version};
-use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder, Unhandled};
-use roundtable::node::Node;
 use roundtable::redis::Listener;
-use roundtable::ring::{PartitionCount, PolicyChange, ReplicaCount, RingPosition};
-use roundtable::state_machine::logged::{Change, Condition, Kind};
-use roundtable::state_machine::*;
-use roundtable::storage::{DataDir, Store, StoreConfig};
-use roundtable::wire::{ChangePolicy, Request, Response, Rpc, decode};
+use roundtable::{Node, Rights, Secret};
+use roundtable_core::batch::dataset::{Format, Manifest};
+use roundtable_core::id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version};
+use roundtable_core::level::Level;
+use roundtable_core::ring::{PartitionCount, PolicyChange, ReplicaCount, RingPosition};
+use roundtable_core::state_machine::logged::{Change, Condition, Kind};
+use roundtable_core::state_machine::*;
+use roundtable_core::storage::{DataDir, Store, StoreConfig};
+use roundtable_core::wire::{AddLineage, ChangePolicy, Lineage, Request, Response, Rpc, decode};
+use roundtable_net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder, Unhandled};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const SESSION: SessionId = SessionId(7);
@@ -25,6 +26,10 @@ const LONG: Option<u64> = Some(100 * 365 * 24 * 3_600_000);
 /// Commands of a Redis client, one in each line.
 const WRITES: &str = include_str!("writes.txt");
 const READS: &str = include_str!("reads.txt");
+/// The swarm whose backup the first partition has restored.
+const ORIGINAL: SwarmId = SwarmId(2 << 64);
+/// A swarm that `ORIGINAL` continues.
+const ANCESTOR: SwarmId = SwarmId(3 << 64);
 
 /// The clock of the first partition, after its restore has begun a generation.
 static HOME: OnceLock<HomeClock> = OnceLock::new();
@@ -155,9 +160,9 @@ async fn seals_and_imports(writer: &mut Writer) {
         Imported::Large { key: key("imported-large").into(), ttl_ms: LONG },
     ];
     writer.send(Operation::Import { backup: 9, number: 0, items }).await;
-    let items = vec![Imported::End { from: SwarmId(2 << 64) }];
+    let items = vec![Imported::End { from: ORIGINAL }];
     let reply = writer.send(Operation::Import { backup: 9, number: 1, items }).await;
-    assert!(matches!(reply, Reply::Imported { state } if state.continues(SwarmId(2 << 64))), "{reply:?}");
+    assert!(matches!(reply, Reply::Imported { state } if state.continues(ORIGINAL)), "{reply:?}");
     // The leader has added `Imported::Generation` to the first part.
     assert_eq!(writer.send(Operation::EndLockDelay).await, Reply::Advanced);
 }
@@ -186,6 +191,9 @@ async fn keys(writer: &mut Writer) {
         }
     }
     writer.send(Operation::Increment { key: key("counter"), by: -3 }).await;
+    writer
+        .send(Operation::PutCached { key: key("cached"), value: b"cached".to_vec(), holder: 1, read: 1 })
+        .await;
     for token in [20, 10].map(FencingToken) {
         let value = token.0.to_string().into_bytes();
         writer.send(Operation::PutFenced { key: key("fenced"), value, ttl_ms: None, token }).await;
@@ -215,6 +223,69 @@ async fn locks_and_datasets(writer: &mut Writer) {
         writer.send(Operation::SealDataset { name: key(name), manifest }).await;
     }
     writer.send(Operation::RemoveDataset { name: key("removed"), id: None }).await;
+}
+
+/// Replaces an empty dataset under each condition. `swapped` ends with the id 13.
+async fn replaced_manifests(writer: &mut Writer) {
+    let manifest = |id| Manifest { id: DatasetId(id), format: Format::Bytes, blocks: Vec::new() };
+    let replace =
+        |id, replaces| Operation::ReplaceDataset { name: key("swapped"), manifest: manifest(id), replaces };
+    let reply = writer.send(replace(11, Replaces::Version(None))).await;
+    let Reply::DatasetReplaced { version, earlier: None } = reply else { panic!("{reply:?}") };
+    let at_first = Replaces::Version(Some(version));
+    for (id, replaces, is_published) in [
+        (12, Replaces::Version(None), false),
+        (12, at_first, true),
+        // A second attempt, which changes nothing.
+        (12, at_first, true),
+        (13, at_first, false),
+        (13, Replaces::Any, true),
+        (13, Replaces::Any, true),
+        (14, at_first, false),
+    ] {
+        let reply = writer.send(replace(id, replaces)).await;
+        assert_eq!(matches!(reply, Reply::DatasetReplaced { .. }), is_published, "{reply:?}");
+    }
+}
+
+/// Datasets with a block, in each format. The directory also keeps the block of the first edition of `files/replaced`.
+async fn files(node: &Node) {
+    let client = node.client();
+    let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
+    let files: [(&str, Format, &[u8]); 5] = [
+        ("files/bytes", Format::Bytes, &all_bytes),
+        ("files/csv", Format::Csv, b"name,note\nash,\"two\nlines\"\n"),
+        ("files/lines", Format::Lines, b"one\ntwo\nthree"),
+        ("files/records", Format::Records, b"\x03\0\0\0one\0\0\0\0"),
+        ("files/replaced", Format::Lines, b"the first edition\n"),
+    ];
+    for (name, format, bytes) in files {
+        let mut writer = client.dataset(name).create(format).await.unwrap();
+        writer.write(bytes).await.unwrap();
+        writer.finish().await.unwrap();
+    }
+    let mut writer = client.dataset("files/replaced").replace(Format::Bytes).await.unwrap();
+    writer.write(b"the second edition\n").await.unwrap();
+    writer.finish().await.unwrap();
+}
+
+/// Trims that remove nothing give a small and a large list a new version, alone and in a transaction.
+async fn trims(node: &Node) {
+    for trim in ["LTRIM list 0 -1", "LTRIM large 0 -1"] {
+        let list = trim.split(' ').nth(1).unwrap();
+        let answers = redis(node, &format!("WATCH {list}\n{trim}\nMULTI\nEXEC\n")).await;
+        assert!(answers.contains("*-1"), "{answers}");
+    }
+    redis(node, "MULTI\nLTRIM in-transaction/1 0 -1\nLTRIM other-list 0 -1\nLTRIM absent 0 -1\nEXEC\n").await;
+}
+
+/// What a restore tells the swarm at its end.
+async fn ancestors(node: &Node) {
+    let new = Lineage::of_new_swarm(Level::LATEST);
+    let mut original = new.clone();
+    original.merge(&new.passed_on(ANCESTOR));
+    let request = AddLineage { swarm: node.swarm().unwrap(), lineage: original.passed_on(ORIGINAL).into() };
+    node.client().ask(node.id(), request).await.unwrap();
 }
 
 /// Returns one more step, for a transaction that is open when the node stops.
@@ -403,7 +474,8 @@ async fn policy(node: &Node) {
 
 /// The answers of a new swarm that has restored a backup.
 async fn restored(backup: Vec<u8>) -> String {
-    let node = Node::builder().port(0).without_runtime_directory().partitions(3).start().await.unwrap();
+    let node = Node::builder().swarm("drill").port(0).without_runtime_directory();
+    let node = node.partitions(3).start().await.unwrap();
     node.ready().await;
     node.client().restore(&mut Cursor::new(backup), |_| {}).await.unwrap();
     redis(&node, READS).await
@@ -411,10 +483,10 @@ async fn restored(backup: Vec<u8>) -> String {
 
 /// An open swarm has no tickets, so this is the backup of another.
 async fn backup_with_ticket() -> Vec<u8> {
-    let node = Node::builder().port(0).without_runtime_directory().secret(roundtable::net::Secret::random());
+    let node = Node::builder().port(0).without_runtime_directory().secret(Secret::random());
     let node = node.partitions(1).start().await.unwrap();
     node.ready().await;
-    node.client().issue_ticket(roundtable::access::Rights::Admin, "a note").await.unwrap();
+    node.client().issue_ticket(Rights::Admin, "a note").await.unwrap();
     let mut backup = Vec::new();
     node.client().backup(&mut backup, |_| {}).await.unwrap();
     backup
@@ -467,6 +539,7 @@ async fn finish(node: Node, to: &Path) {
         }
     }
     std::fs::remove_file(to.join("data/lock")).unwrap();
+    std::fs::remove_file(to.join(format!("data/blocks/{swarm}/lock"))).unwrap();
 }
 
 #[tokio::main]
@@ -475,6 +548,9 @@ async fn main() {
     let (node, mut writer) = start_with_an_aged_transaction(&to).await;
     keys(&mut writer).await;
     locks_and_datasets(&mut writer).await;
+    replaced_manifests(&mut writer).await;
+    files(&node).await;
+    ancestors(&node).await;
     let open = transactions(&mut writer).await;
     staged_transactions(&mut writer).await;
     registrations(&mut writer).await;
@@ -482,6 +558,7 @@ async fn main() {
     contenders(&mut writer).await;
     policy(&node).await;
     redis(&node, WRITES).await;
+    trims(&node).await;
     let answers = redis(&node, READS).await;
     std::fs::write(to.join("answers.txt"), &answers).unwrap();
     let mut backup = Vec::new();

@@ -6,12 +6,12 @@ use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt as _;
-use roundtable::{Error, FencingToken, Level, Node, NodeId, PartitionId, ReplicaCount};
+use roundtable::{Error, FencingToken, Format, Level, Node, NodeId, PartitionId, ReplicaCount, SwarmId};
 use roundtable_client::backup::{RestoreMode, TimeOff};
 use roundtable_core::codec::decode;
 use roundtable_core::state_machine::{Answer, Query, StateMachine};
 use roundtable_core::storage::{DataDir, Store, StoreConfig};
-use roundtable_core::wire::GetPolicy;
+use roundtable_core::wire::{Descent, GetLineage, GetPolicy};
 
 use crate::fixtures::redis::{Redis, serve};
 use crate::fixtures::releases::{Release, copy, fixture};
@@ -123,6 +123,44 @@ async fn assert_has_the_policy(node: &Node, level: u8) {
     assert_eq!(found, if level >= 3 { (ReplicaCount::Five, true) } else { (ReplicaCount::Three, false) });
 }
 
+/// From level 7 on, the swarm has a dataset with a block in each format, and one that has replaced another.
+async fn assert_has_the_files(node: &Node, folder: &str) {
+    if level_of(folder) < 7 {
+        return;
+    }
+    let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
+    let files: [(&str, Format, u64, &[u8]); 6] = [
+        ("files/bytes", Format::Bytes, 0, &all_bytes),
+        ("files/csv", Format::Csv, 2, b"name,note\nash,\"two\nlines\"\n"),
+        ("files/lines", Format::Lines, 3, b"one\ntwo\nthree"),
+        ("files/records", Format::Records, 2, b"\x03\0\0\0one\0\0\0\0"),
+        ("files/replaced", Format::Bytes, 0, b"the second edition\n"),
+        ("swapped/", Format::Bytes, 0, b""),
+    ];
+    let client = client_of(node);
+    let listed: Vec<_> = client.datasets().map_ok(|(name, _)| name).try_collect().await.unwrap();
+    for (prefix, format, records, bytes) in files {
+        let name = listed.iter().find(|name| name.starts_with(prefix.as_bytes())).expect(prefix);
+        let reader = client.dataset(name.clone()).read().await.unwrap();
+        let summary = reader.summary();
+        let blocks: Vec<_> = reader.blocks().try_collect().await.unwrap();
+        let found = (summary.format, summary.records, &*blocks.concat());
+        assert_eq!(found, (format, records, bytes), "{folder}: {prefix}");
+    }
+}
+
+/// From level 7 on, the swarm continues two others, and knows that it continues no third. Before that, it can't tell.
+async fn assert_has_the_ancestors(node: &Node, folder: &str) {
+    let lineage = client_of(node).ask(node.id(), GetLineage).await.unwrap().unwrap();
+    let descent = |number: u128| lineage.descent(node.swarm().unwrap(), &[SwarmId(number << 64)].into());
+    let expected = if level_of(folder) >= 7 {
+        [Descent::Continues, Descent::Continues, Descent::Stranger]
+    } else {
+        [Descent::Unknown; 3]
+    };
+    assert_eq!([2, 3, 4].map(descent), expected, "{folder}");
+}
+
 fn assert_has_format(dir: &Path, level: u8) {
     let format = fs::read_to_string(dir.join("format")).unwrap();
     assert_eq!(format, format!("roundtable data directory, format {level}\n"));
@@ -163,6 +201,8 @@ async fn the_backup_of_each_release_is_restored_whole() {
             .await
             .unwrap();
         assert_has_the_keys(&node, folder, Source::Backup).await;
+        assert_has_the_files(&node, folder).await;
+        assert_has_the_ancestors(&node, folder).await;
     }
 }
 
@@ -187,6 +227,7 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         copy(&fixture(folder).join("data"), &dir);
         let node = start(on(&machine).data_dir(&dir)).await;
         assert_has_the_keys(&node, folder, Source::Directory).await;
+        assert_has_the_files(&node, folder).await;
         let client = client_of(&node);
         for (key, entry) in client.scan("outside/").try_collect::<Vec<_>>().await.unwrap() {
             let next_day = FencingToken(1_700_086_400_000);
@@ -206,6 +247,8 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         client.delete("new").await.unwrap();
         assert_has_the_keys(&node, folder, Source::Directory).await;
         assert_has_the_policy(&node, level).await;
+        assert_has_the_files(&node, folder).await;
+        assert_has_the_ancestors(&node, folder).await;
         assert!(client.upgrade_status().await.unwrap().is_finished());
         assert_eq!(client.view().await.unwrap().leaders.len(), partitions);
         node.stop().await;
