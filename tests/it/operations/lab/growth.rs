@@ -7,7 +7,7 @@ use crate::fixtures::lab::judge::History;
 use crate::fixtures::lab::load::{FILLED_BYTES, Load, Work};
 use crate::fixtures::lab::process::Process;
 use crate::fixtures::lab::{LIMIT, Lab, PORT, measured, now, say, since, within};
-use crate::fixtures::releases::released;
+use crate::fixtures::releases::Release;
 
 /// Operations between one step and the next.
 const SOME: usize = 200;
@@ -39,7 +39,7 @@ fn judge(lab: &Lab, history: &History, host: usize, join: &[String]) {
 #[test]
 #[ignore = "slow"]
 fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() {
-    let Some(old) = released() else { return };
+    let Some(old) = Release::newest().program() else { return };
     let Some((mut lab, mut load)) = under_load("2") else { return };
     let mut bank = lab.load(lab.client_hosts()[1], &lab.addresses(), 2, Work::Bank);
     let old_command = |lab: &Lab, words: &[&str]| {

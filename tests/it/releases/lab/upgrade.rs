@@ -1,5 +1,7 @@
-//! Upgrades from the binary of the last release. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released`
-//! has built it; without it, these tests are skipped.
+//! Upgrades from the binary of the last release, and from that of the last release at the floor. The last release may
+//! have the level of this version, so only the other is sure to show what happens between two levels.
+//!
+//! `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has built both; without it, these tests are skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use crate::fixtures::lab::durable::FLAGS;
 use crate::fixtures::lab::judge::History;
 use crate::fixtures::lab::load::{Load, Work};
 use crate::fixtures::lab::{LIMIT, Lab, Said, measured, now, within};
-use crate::fixtures::releases::{copy, fixture, released};
+use crate::fixtures::releases::{Release, copy, fixture};
 
 const NODES: usize = 3;
 /// Operations between one step and the next.
@@ -22,8 +24,6 @@ const PAUSE_LIMIT: Duration = Duration::from_millis(500);
 
 /// The level of the version under test.
 const NEW: u64 = Level::LATEST.get() as u64;
-/// The level of the last release.
-const OLD: u64 = 6;
 const FLOOR: u64 = Level::FLOOR.get() as u64;
 
 /// Every file of a directory, with its contents.
@@ -48,8 +48,8 @@ struct Upgrade {
 
 impl Upgrade {
     /// With the directory of an earlier release, the swarm has the level of that one.
-    fn begin(stored_by: Option<&str>) -> Option<Self> {
-        let old = released()?;
+    fn begin(release: Release, stored_by: Option<&str>) -> Option<Self> {
+        let old = release.program()?;
         let mut lab = Lab::bridge(NODES + 1)?;
         lab.programs.extend((0..NODES).map(|node| (node, old.clone())));
         if let Some(version) = stored_by {
@@ -146,21 +146,37 @@ impl Upgrade {
 #[test]
 #[ignore = "slow"]
 fn nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    let Some(mut upgrade) = Upgrade::begin(None) else { return };
+    replace_put_back_and_finish(Release::newest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_floor_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_and_finish(Release::at_floor());
+}
+
+fn replace_put_back_and_finish(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
+    let level = u64::from(release.level);
     let begin = now();
     upgrade.replace(0, false);
-    upgrade.assert_levels(OLD, &[OLD, OLD, NEW]);
+    upgrade.assert_levels(level, &[level, level, NEW]);
     upgrade.import_and_delete();
-    let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
-    let names_both =
-        early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
-    assert!(early.code == Some(1) && names_both, "{early:?}");
+    if level < NEW {
+        let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
+        let names_both =
+            early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
+        assert!(early.code == Some(1) && names_both, "{early:?}");
+    } else {
+        // There is no level to raise, so the nodes can still be put back.
+        upgrade.finish();
+    }
     for (node, is_old) in
         [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
     {
         upgrade.replace(node, is_old);
     }
-    upgrade.assert_levels(OLD, &[NEW; 3]);
+    upgrade.assert_levels(level, &[NEW; 3]);
     upgrade.finish();
     upgrade.assert_levels(NEW, &[NEW; 3]);
 
@@ -184,14 +200,16 @@ fn nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
     let (lab, history) = upgrade.judge();
     history.assert_no_error();
     measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
-    assert_is_kept_out(lab, old);
+    if level < NEW {
+        assert_is_kept_out(lab, old, level);
+    }
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_swarm_that_never_finished_an_upgrade_reaches_the_floor_while_it_serves() {
-    let Some(mut upgrade) = Upgrade::begin(Some("0.1.0")) else { return };
-    upgrade.assert_levels(1, &[OLD; 3]);
+    let Some(mut upgrade) = Upgrade::begin(Release::at_floor(), Some("0.1.0")) else { return };
+    upgrade.assert_levels(1, &[FLOOR; 3]);
     upgrade.replace(0, false);
     upgrade.await_floor(0);
     for (node, is_old) in [(1, false), (0, true), (2, false), (0, false)] {
@@ -204,8 +222,26 @@ fn a_swarm_that_never_finished_an_upgrade_reaches_the_floor_while_it_serves() {
 
 #[test]
 #[ignore = "slow"]
+fn a_swarm_that_the_last_release_has_left_at_the_floor_is_upgraded_put_back_and_finished() {
+    let Some(mut upgrade) = Upgrade::begin(Release::newest(), Some("0.1.0")) else { return };
+    let level = u64::from(Release::newest().level);
+    upgrade.await_floor(0);
+    for (node, is_old) in [(0, false), (1, false), (0, true)] {
+        upgrade.replace(node, is_old);
+    }
+    upgrade.assert_levels(FLOOR, &[level, level, NEW]);
+    for node in [2, 0] {
+        upgrade.replace(node, false);
+    }
+    upgrade.assert_levels(FLOOR, &[NEW; 3]);
+    upgrade.finish();
+    upgrade.judge().1.assert_no_error();
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_swarm_reaches_the_floor_despite_a_dead_member_and_a_crash_in_the_raise() {
-    let Some(mut upgrade) = Upgrade::begin(Some("0.1.1")) else { return };
+    let Some(mut upgrade) = Upgrade::begin(Release::at_floor(), Some("0.1.1")) else { return };
     upgrade.lab.kill_all();
     // The state after a crash, when the first node has saved the level and told nobody.
     let format = format!("roundtable data directory, format {FLOOR}\n");
@@ -214,13 +250,13 @@ fn a_swarm_reaches_the_floor_despite_a_dead_member_and_a_crash_in_the_raise() {
     (0..2).for_each(|node| upgrade.lab.up_durable(node));
     upgrade.await_floor(1);
     upgrade.start(2, true);
-    upgrade.assert_levels(FLOOR, &[OLD, NEW, NEW]);
+    upgrade.assert_levels(FLOOR, &[FLOOR, NEW, NEW]);
     upgrade.judge();
 }
 
 /// Checks that the old version neither joins the finished swarm, nor uses one of its directories.
-fn assert_is_kept_out(mut lab: Lab, old: PathBuf) {
-    let refusal = format!("one has level {OLD}, and the other's swarm is at level {NEW}");
+fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
+    let refusal = format!("one has level {level}, and the other's swarm is at level {NEW}");
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
     lab.up(NODES, &["--lan", "--open", "--no-mdns", "--join", &first]);
@@ -235,7 +271,7 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf) {
     let before = files(&lab.data_dir(2));
     lab.programs.insert(2, old);
     lab.up_durable(2);
-    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {OLD}"));
+    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {level}"));
     assert!(!lab.node(2).ended(LIMIT).success());
     assert!(files(&lab.data_dir(2)) == before, "the old version changed the directory");
 }
@@ -243,7 +279,18 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf) {
 #[test]
 #[ignore = "slow"]
 fn an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    let Some(mut upgrade) = Upgrade::begin(None) else { return };
+    upgrade_with_faults(Release::newest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_floor_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Release::at_floor());
+}
+
+fn upgrade_with_faults(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
+    let level = u64::from(release.level);
     // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old version.
     upgrade.start(NODES, false);
     for node in 0..NODES {
@@ -253,7 +300,7 @@ fn an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
     assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
     upgrade.lab.gone(NODES);
     upgrade.start(NODES, true);
-    upgrade.assert_levels(OLD, &[OLD, NEW, NEW, NEW]);
+    upgrade.assert_levels(level, &[level, NEW, NEW, NEW]);
     upgrade.lab.kill(0);
     upgrade.start(0, true);
     for node in [0, NODES] {
@@ -284,7 +331,17 @@ fn an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
 #[test]
 #[ignore = "slow"]
 fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
-    let Some(old) = released() else { return };
+    dissolve_into_a_swarm_of(Release::newest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_swarm_of_the_new_program_dissolves_into_one_at_the_floor() {
+    dissolve_into_a_swarm_of(Release::at_floor());
+}
+
+fn dissolve_into_a_swarm_of(release: Release) {
+    let Some(old) = release.program() else { return };
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.cut(&[0], &[1]);
     lab.programs.insert(0, old.clone());
@@ -310,7 +367,7 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
 #[test]
 #[ignore = "slow"]
 fn blocks_move_apart_at_the_floor_and_old_clients_find_them() {
-    let Some(old) = released() else { return };
+    let Some(old) = Release::at_floor().program() else { return };
     let Some(mut lab) = Lab::bridge(6) else { return };
     let start = |lab: &mut Lab, node: usize| {
         lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
@@ -343,8 +400,19 @@ fn blocks_move_apart_at_the_floor_and_old_clients_find_them() {
 
 #[test]
 #[ignore = "slow"]
-fn an_upload_lasts_through_an_upgrade_and_files_wait_for_its_end() {
-    let Some(mut upgrade) = Upgrade::begin(None) else { return };
+fn an_upload_lasts_through_an_upgrade_and_the_last_release_reads_files() {
+    upload_during_an_upgrade(Release::newest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upload_lasts_through_an_upgrade_from_the_floor_and_files_wait_for_its_end() {
+    upload_during_an_upgrade(Release::at_floor());
+}
+
+fn upload_during_an_upgrade(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
+    let has_files = Level(release.level).has_files();
     let (file, text) = upgrade.lab.lines(6);
     let host = upgrade.lab.client_hosts()[1];
     let upload = format!(
@@ -354,16 +422,25 @@ fn an_upload_lasts_through_an_upgrade_and_files_wait_for_its_end() {
     let mut upload = upgrade.lab.start_script(host, "upload", &upload);
     (0..NODES).for_each(|node| upgrade.replace(node, false));
     let put_zeros = r#"head -c 3000000 /dev/zero | "$0" dataset put zeros -"#;
-    for line in [put_zeros, r#"echo | "$0" dataset put other - --replace"#] {
-        let refused = upgrade.lab.try_script(0, line);
-        assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
+    let replace = r#"echo | "$0" dataset put other - --replace"#;
+    if has_files {
+        upgrade.lab.script(0, replace);
+    } else {
+        for line in [put_zeros, replace] {
+            let refused = upgrade.lab.try_script(0, line);
+            assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
+        }
     }
     upgrade.finish();
     std::fs::write(upgrade.lab.file("go"), "").unwrap();
     assert!(upload.ended(LIMIT).success(), "{}", upload.output());
     upgrade.lab.script(0, put_zeros);
     assert!(upgrade.old_cli(&["dataset", "get", "text"]).out == text.repeat(2));
-    let refused = upgrade.old_cli(&["dataset", "get", "zeros"]);
-    assert!(refused.code == Some(1) && refused.err.contains("upgrade it"), "{refused:?}");
+    let zeros = upgrade.old_cli(&["dataset", "get", "zeros"]);
+    if has_files {
+        assert!(zeros.code == Some(0) && zeros.out == "\0".repeat(3_000_000), "{}", zeros.err);
+    } else {
+        assert!(zeros.code == Some(1) && zeros.err.contains("upgrade it"), "{zeros:?}");
+    }
     upgrade.judge();
 }
