@@ -1,4 +1,5 @@
-//! Encodings of the last release. If a test fails, that release no longer understands this one, or stored logs are misread.
+//! Encodings of the releases that this version links with. If a test fails, such a release no longer understands this
+//! version, or stored logs are misread.
 
 use std::fmt::Debug;
 use std::sync::LazyLock;
@@ -23,7 +24,7 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
     data_encoding::HEXLOWER.encode(&bytes)
 }
 
-/// The names of what is [retired](crate::codec::Retired): the last release knows it, but never sends it.
+/// The names of what is [retired](crate::codec::Retired): a recorded release knows it, but never sends it.
 const RETIRED: [&str; 10] = [
     "request Export ",
     "query Claim ",
@@ -49,38 +50,53 @@ fn names(value: &impl Serialize) -> Vec<String> {
     String::from_utf8_lossy(&json).split('"').filter(is_name).map(str::to_owned).collect()
 }
 
-/// A value as 0.1.10 encodes it. The record has each variant of each enum.
+/// What one release encodes. It has each variant of each enum.
+struct Record {
+    version: &'static str,
+    lines: String,
+}
+
+/// The records of the last release at the floor, and of the last release.
+static RECORDS: LazyLock<[Record; 2]> = LazyLock::new(|| {
+    ["0.1.10", "0.2.0"].map(|version| {
+        let path = format!("{}/../../tests/data/released/{version}/wire.txt", env!("CARGO_MANIFEST_DIR"));
+        Record { version, lines: std::fs::read_to_string(path).unwrap() }
+    })
+});
+
+/// A value as a release encodes it.
 pub(crate) struct Recorded {
-    /// The level of a log entry.
-    level: Option<u8>,
+    record: &'static Record,
+    /// The level of a log entry, a message, a request or an answer. The record at the floor has only those of log entries.
+    level: Option<Level>,
     bytes: Vec<u8>,
     names: Vec<&'static str>,
 }
 
-static RECORD: LazyLock<String> = LazyLock::new(|| {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released/0.1.10/wire.txt"))
-        .unwrap()
-});
-
 impl Recorded {
     fn all(kind: &str) -> Vec<Self> {
-        let lines = RECORD.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let read = |words: Vec<&'static str>| Self {
-            level: words[1].parse().ok(),
-            bytes: data_encoding::HEXLOWER.decode(words[2].as_bytes()).unwrap(),
-            names: words[3..].to_vec(),
+        let of_record = |record: &'static Record| {
+            let lines = record.lines.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+            let read = |words: Vec<&'static str>| Self {
+                record,
+                level: words[1].parse().ok().map(Level),
+                bytes: data_encoding::HEXLOWER.decode(words[2].as_bytes()).unwrap(),
+                names: words[3..].to_vec(),
+            };
+            let all: Vec<_> = lines.filter(|words| words[0] == kind).map(read).collect();
+            assert!(!all.is_empty(), "{}: {kind}", record.version);
+            all
         };
-        let all: Vec<_> = lines.filter(|words| words[0] == kind).map(read).collect();
-        assert!(!all.is_empty(), "{kind}");
-        all
+        RECORDS.iter().flat_map(of_record).collect()
     }
 
     /// Checks all values of a kind, and returns them.
-    pub(crate) fn check<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<(T, Option<u8>)> {
+    pub(crate) fn check<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<(T, Option<Level>)> {
         let check = |recorded: Self| {
             let names = format!("{kind} {} ", recorded.names.join(" "));
             let value = decode::<T>(&recorded.bytes);
-            assert_eq!(value.is_err(), RETIRED.iter().any(|it| names.contains(it)), "{names}");
+            let is_retired = RETIRED.iter().any(|it| names.contains(it));
+            assert_eq!(value.is_err(), is_retired, "{}: {names}", recorded.record.version);
             Some((value.ok().inspect(|value| recorded.assert_is(value))?, recorded.level))
         };
         Self::all(kind).into_iter().filter_map(check).collect()
@@ -88,22 +104,28 @@ impl Recorded {
 
     /// A name may change to a new one. Another recorded name in its place shows that variants or fields have moved.
     fn assert_is(&self, value: &impl Serialize) {
+        let Record { version, lines } = self.record;
         let now = names(value);
         let is_same =
-            |(then, now): (&&str, &String)| then == now || !RECORD.split_whitespace().any(|it| it == now);
+            |(then, now): (&&str, &String)| then == now || !lines.split_whitespace().any(|it| it == now);
         assert!(
             now.len() == self.names.len() && self.names.iter().zip(&now).all(is_same),
-            "{:?} is {now:?}",
+            "{version}: {:?} is {now:?}",
             self.names
         );
-        assert_eq!(encode(value), self.bytes, "{now:?}");
+        assert_eq!(encode(value), self.bytes, "{version}: {now:?}");
     }
+}
+
+/// The level that a link needs for a value that was recorded at this level, or at the floor without one.
+fn on_link(recorded: Option<Level>) -> Level {
+    recorded.unwrap_or(Level::FLOOR).max(Level::FLOOR)
 }
 
 #[test]
 fn each_log_entry_keeps_its_encoding_and_its_level() {
     for (command, level) in Recorded::check::<Command>("entry") {
-        assert_eq!(Some(command.operation.level().get()), level, "{command:?}");
+        assert_eq!(Some(command.operation.level()), level, "{command:?}");
     }
     for recorded in Recorded::all("action") {
         let read = bincode::serde::borrow_decode_from_slice(&recorded.bytes, bincode::config::standard());
@@ -114,15 +136,20 @@ fn each_log_entry_keeps_its_encoding_and_its_level() {
 }
 
 #[test]
-fn each_message_keeps_its_encoding_and_may_use_any_link() {
-    for (message, _) in Recorded::check::<Message>("message") {
-        assert_eq!(message.level(), Level::FLOOR, "{message:?}");
+fn each_message_keeps_its_encoding_and_its_level() {
+    for (message, level) in Recorded::check::<Message>("message") {
+        assert_eq!(message.level(), on_link(level), "{message:?}");
     }
-    for (request, _) in Recorded::check::<Request>("request") {
+    for (request, level) in Recorded::check::<Request>("request") {
+        // The record at the floor may raise to a level that its release doesn't know.
         let is_raise = matches!(request, Request::Write { operation: Operation::RaiseLevel { .. }, .. });
-        assert!(is_raise || request.level() == Level::FLOOR, "{request:?}");
+        assert!(is_raise && level.is_none() || request.level() == on_link(level), "{request:?}");
     }
-    Recorded::check::<Response>("response");
+    for (response, level) in Recorded::check::<Response>("response") {
+        if let Response::Answer { answer, .. } = response {
+            assert_eq!(answer.level(), on_link(level), "{answer:?}");
+        }
+    }
     Recorded::check::<Handicap>("handicap");
 }
 

@@ -1,11 +1,12 @@
 //! Prints requests, responses, messages and log entries as a released commit encodes them. It is built as an example of
 //! that commit's crate `roundtable-core`: see `../README.md`.
 //!
-//! It decodes mutated bytes, and keeps each value that has a name in a new place. So it needs no list of the variants.
+//! It begins with the values of an earlier record, whose path is its argument. It decodes mutated bytes, and keeps each
+//! value that has a name in a new place. So it needs no list of the variants.
 
 use std::collections::BTreeSet;
 
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use roundtable_core::gossip::identity::{Gossip, WireHeader, WireMember};
 use roundtable_core::level::Level;
@@ -28,16 +29,25 @@ fn names(value: &impl Serialize) -> Vec<String> {
     String::from_utf8_lossy(&json).split('"').filter(is_name).map(str::to_owned).collect()
 }
 
+/// A beginning of one of the values, a small number that may select another variant, and noise.
+fn mutated(found: &[Vec<u8>], rng: &mut SmallRng) -> Vec<u8> {
+    let mut bytes = found[rng.random_range(0..found.len())].clone();
+    bytes.truncate(rng.random_range(0..=bytes.len()));
+    let (highest, usual) = ([8, 60][rng.random_range(0..2)], rng.random_range(0..2));
+    bytes.push(rng.random_range(0..=highest));
+    let noise: [u8; 256] = rng.random();
+    bytes.extend(noise.map(|random| if random < 6 { b'a' } else if random < 48 { random % 3 } else { usual }));
+    bytes
+}
+
 fn search(kind: &str, attempts: usize, read: fn(&[u8]) -> Option<Found>) {
-    let mut rng = StdRng::seed_from_u64(0);
+    let earlier = std::fs::read_to_string(std::env::args_os().nth(1).expect("an earlier record")).unwrap();
+    let earlier = earlier.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')?.split(' ').nth(1));
+    let mut earlier: Vec<_> = earlier.map(|hex| data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap()).collect();
+    let mut rng = SmallRng::seed_from_u64(0);
     let (mut found, mut seen) = (vec![Vec::new()], BTreeSet::new());
-    for _ in 0..attempts {
-        let mut bytes: Vec<u8> = found[rng.random_range(0..found.len())].clone();
-        bytes.truncate(rng.random_range(0..=bytes.len()));
-        let (highest, usual) = ([8, 60][rng.random_range(0..2)], rng.random_range(0..2));
-        bytes.push(rng.random_range(0..=highest));
-        let noise: [u8; 256] = rng.random();
-        bytes.extend(noise.map(|random| if random < 6 { b'a' } else if random < 48 { random % 3 } else { usual }));
+    for _ in 0..earlier.len() + attempts {
+        let bytes = earlier.pop().unwrap_or_else(|| mutated(&found, &mut rng));
         let Some((bytes, names, level)) = read(&bytes) else { continue };
         let is_field = |name: &&String| name.starts_with(char::is_lowercase);
         let place = |at: usize| (level, names[..at].iter().rfind(is_field).cloned(), names[at].clone());
@@ -80,7 +90,10 @@ fn main() {
     record!("gossip-header", 50_000, WireHeader, |_| None);
     record!("gossip-member", 10_000, WireMember, |_| None);
     record!("handicap", 100, Handicap, |_| None);
-    record!("message", 500_000, Message, |_| None);
-    record!("request", 2_000_000, Request, |_| None);
-    record!("response", 2_000_000, Response, |_| None);
+    record!("message", 500_000, Message, |message| Some(message.level()));
+    record!("request", 4_000_000, Request, |request| Some(request.level()));
+    record!("response", 4_000_000, Response, |response| match response {
+        Response::Answer { answer, .. } => Some(answer.level()),
+        _ => None,
+    });
 }
