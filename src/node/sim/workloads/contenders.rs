@@ -155,10 +155,11 @@ impl Contender {
 
     /// The lock's queue, if this request holds the lock.
     async fn queue(&self, name: &[u8], request: LockRequest) -> Option<Queue> {
+        let asked = self.now();
         let view = self.all.count(self.client.lock_state(name).await).ok()??;
         let holder = view.holders.iter().find(|holder| request_of(holder) == Some(request))?.arrival;
         let waiters = view.waiters.iter().filter_map(|waiter| Some((waiter.arrival, request_of(waiter)?)));
-        Some(Queue { at: self.now(), holder, waiters: waiters.collect() })
+        Some(Queue { asked, answered: self.now(), holder, waiters: waiters.collect() })
     }
 
     async fn pause(&mut self, most_ms: u64) {

@@ -44,8 +44,9 @@ impl LockRequest {
 /// A lock's queue as its holder saw it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Queue {
-    /// When the holder had read it.
-    pub(crate) at: Duration,
+    /// When the holder asked for it, and when it got the response. The queue was like this at some time in between.
+    pub(crate) asked: Duration,
+    pub(crate) answered: Duration,
     /// The holder's own arrival.
     pub(crate) holder: Version,
     /// The waiters, in the order of the queue.
@@ -149,7 +150,7 @@ pub(crate) struct Fairness {
 /// Checks that no waiter was passed over while its process was there.
 pub(crate) fn fairness(sections: &[Section], away: &[Away]) -> Fairness {
     let mut fairness = Fairness::default();
-    // Each position of each request, and when it was first and last seen there.
+    // Each position of each request, a time by which the request was there, and one until which it certainly stayed.
     let mut positions: BTreeMap<LockRequest, BTreeMap<Version, (Duration, Duration)>> = BTreeMap::new();
     let mut by_arrival: BTreeMap<Version, &Section> = BTreeMap::new();
     for section in sections {
@@ -163,8 +164,9 @@ pub(crate) fn fairness(sections: &[Section], away: &[Away]) -> Fairness {
             }
         }
         for (arrival, request) in queue.waiters.iter().chain([&(queue.holder, section.request)]) {
-            let seen = positions.entry(*request).or_default().entry(*arrival).or_insert((queue.at, queue.at));
-            *seen = (seen.0.min(queue.at), seen.1.max(queue.at));
+            let seen = positions.entry(*request).or_default().entry(*arrival);
+            let seen = seen.or_insert((queue.answered, queue.asked));
+            *seen = (seen.0.min(queue.answered), seen.1.max(queue.asked));
         }
         if let Some(other) = by_arrival.insert(queue.holder, section) {
             fairness.found.push(format!("one place was granted twice: {other:?} and {section:?}"));
@@ -229,7 +231,8 @@ mod tests {
         let waiters =
             waiters.iter().map(|(arrival, process)| (Version(*arrival), request(*process))).collect();
         let mut section = section(token, 0, 0);
-        section.queue = Some(Queue { at: section.granted, holder: Version(arrival), waiters });
+        let (asked, answered) = (section.granted, section.granted);
+        section.queue = Some(Queue { asked, answered, holder: Version(arrival), waiters });
         section
     }
 
@@ -295,6 +298,17 @@ mod tests {
         assert_eq!(judge(8, 16, 24), (1, 0));
         assert_eq!(judge(9, 0, 14), (1, 0));
         assert_eq!(judge(9, 26, 30), (1, 0));
+    }
+
+    #[test]
+    fn a_late_response_does_not_show_that_a_position_lasted() {
+        let mut served = [saw(1, 1, &[(4, 9)]), saw(2, 5, &[(8, 9)])];
+        // The first holder asks at 15.
+        served[0].queue.as_mut().expect("it has looked").answered = at(24);
+        let found =
+            |from, to| fairness(&served, &[Away { process: 9, from: at(from), to: at(to) }]).found.len();
+        assert_eq!([found(0, 20), found(0, 14), found(26, 30)], [0, 1, 1]);
+        assert_eq!(fairness(&served, &[]).found.len(), 1);
     }
 
     #[test]
