@@ -5,6 +5,7 @@
 //! partition while there is a sign that a majority of it may be alive where this process cannot see it.
 
 mod calls;
+mod plan;
 mod report;
 mod survey;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use survey::{Findings, Outage, Remains, Survey};
 
 use crate::handle::{Client, Error};
 use crate::routing::map::Map;
+use plan::Plan;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::Span;
 use roundtable_core::vec_map::VecMap;
@@ -91,6 +93,8 @@ pub enum Progress {
     Watching(usize),
     /// It has found out what is left, and will recover so many partitions.
     Examined { survey: Box<Survey>, findings: Findings, asked: usize },
+    /// The swarm has grown since the examination, so it will recover so many more partitions, which have the same keys.
+    Grown { asked: usize },
     /// A node has answered the request to recover a partition.
     Answered(Action, Result<(), Error>),
 }
@@ -103,6 +107,8 @@ pub struct Recovery {
     map: Arc<Map>,
     /// Empty: all partitions.
     selected: BTreeSet<PartitionId>,
+    /// The partitions that the examination has seen, selected or not.
+    seen: BTreeSet<PartitionId>,
 }
 
 impl Recovery {
@@ -113,7 +119,7 @@ impl Recovery {
         let last = if map.is_growing() { 2 * map.partitions } else { map.partitions } - 1;
         match selected.iter().find(|partition| partition.0 > last) {
             Some(&wrong) => Err(RecoveryError::NoPartition { wrong, last }),
-            None => Ok(Self { client, map, selected }),
+            None => Ok(Self { client, map, selected, seen: BTreeSet::new() }),
         }
     }
 
@@ -129,16 +135,47 @@ impl Recovery {
         if (survey.view.swarm, survey.view.partitions) != (self.map.swarm, self.map.partitions) {
             return Err(RecoveryError::HasGrown);
         }
+        self.seen = survey.partitions();
         Ok((survey, findings))
     }
 
     /// Asks the nodes to recover their partitions. Returns the findings of a new survey, because an answer may have been
-    /// lost.
+    /// lost. If the swarm has grown meanwhile, the actions also apply to the new partitions with their keys.
     pub async fn carry_out(
+        mut self,
+        mut actions: Vec<Action>,
+        progress: &mut (dyn FnMut(Progress) + Send),
+    ) -> Result<Findings, RecoveryError> {
+        let plan = Plan::new(self.map.division(), std::mem::take(&mut self.seen), &actions);
+        // Each further pass needs another doubling of the partitions.
+        loop {
+            self.ask_nodes(actions, progress).await?;
+            // A growth may have waited for this. Then the partitions have other numbers now.
+            let selected = if self.map.is_growing() { &BTreeSet::new() } else { &self.selected };
+            let (survey, left) = self.watch(selected, progress).await?;
+            let is_complete = left.is_empty() && selected.is_empty();
+            if is_complete || survey.view.partitions <= self.map.partitions {
+                return Ok(left);
+            }
+            self.selected.clear();
+            let left = match self.examine(progress).await {
+                // Members still disagree about the partitions, so their numbers can't be trusted.
+                Err(RecoveryError::HasGrown) => return Ok(left),
+                examined => examined?.1,
+            };
+            actions = plan.continued(self.map.division(), &left);
+            if actions.is_empty() {
+                return Ok(left);
+            }
+            progress(Progress::Grown { asked: actions.len() });
+        }
+    }
+
+    async fn ask_nodes(
         &self,
         actions: Vec<Action>,
         progress: &mut (dyn FnMut(Progress) + Send),
-    ) -> Result<Findings, RecoveryError> {
+    ) -> Result<(), RecoveryError> {
         let mut earlier = BTreeSet::new();
         for round in self.children_first(actions) {
             if !earlier.is_empty() {
@@ -155,9 +192,7 @@ impl Recovery {
                 progress(answer);
             }
         }
-        // A growth may have waited for this. Then the partitions have other numbers now.
-        let selected = if self.map.is_growing() { &BTreeSet::new() } else { &self.selected };
-        Ok(self.watch(selected, progress).await?.1)
+        Ok(())
     }
 
     /// Groups the actions into rounds, children before their parents. A parent that has missed a split drops the child's

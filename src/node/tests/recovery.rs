@@ -3,7 +3,7 @@
 use super::*;
 use crate::sim::faults::operator;
 use crate::sim::world::network::SlowLink;
-use roundtable_client::recovery::{Findings, Outage};
+use roundtable_client::recovery::{Action, Findings, Outage, Recovery};
 use roundtable_core::mutation::{Mutation, finds, finds_in_seeds};
 use roundtable_core::ring::{Division, Growth, RingPosition};
 use roundtable_core::wire::{Grow, Member as _, PartitionStatus};
@@ -67,6 +67,34 @@ impl Scenario {
                 client.put(key, "new").await.unwrap();
             }
         });
+    }
+
+    /// One of four nodes misses a growth, and the others crash. It hears of the growth only after `recover` has examined
+    /// the selected partitions. Returns the survivor, the findings, and the partitions that don't serve in the end.
+    fn recover_and_hear_of_a_growth(&mut self, selected: &[u32]) -> (NodeId, Findings, Findings) {
+        let nodes = self.on_disks(4);
+        let survivor = nodes[0];
+        self.write_keys(&nodes, "old");
+        self.run(SECOND);
+        self.world.crash(survivor, false);
+        self.call(nodes[1], Grow { swarm: self.swarm_of(nodes[1]), depth: 1 });
+        self.run_until(MINUTE, "it has grown", |it| it.world.growth() == Growth::at(1));
+        for node in self.world.up() {
+            self.world.crash(node, false);
+        }
+        self.resume(survivor);
+        let selected = selected.iter().copied().map(PartitionId).collect();
+        let (recovery, found) = self.run_client(MINUTE, |client| async move {
+            let mut recovery = Recovery::new(client, selected).await.unwrap();
+            let (_, found) = recovery.examine(&mut drop).await.unwrap();
+            (recovery, found)
+        });
+        // A member without data would tell it so.
+        self.world.with(survivor, |core, now| core.serving().unwrap().hear_growth(Growth::at(1), now));
+        let actions = Action::all_for(&found, true);
+        let left =
+            self.run_client(2 * MINUTE, |_| async move { recovery.carry_out(actions, &mut drop).await });
+        (survivor, found, left.unwrap())
     }
 
     /// Reads a key once, as a client that takes its view from this node and asks it.
@@ -269,4 +297,30 @@ fn a_survivor_without_a_replica_knows_the_growth_by_the_children_that_it_held() 
         });
         scenario.recover_without_the_growth(survivor, false);
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_recovery_also_brings_back_the_children_that_become_known_during_it() {
+    let mut scenario = Scenario::new(1);
+    let (survivor, found, left) = scenario.recover_and_hear_of_a_growth(&[]);
+    assert_eq!(left, Findings::new());
+    let had_copy = |key: &String| matches!(found[&partition_of(key)], Outage::NoMajority(_));
+    let (kept, lost): (Vec<String>, Vec<String>) = keys(24).partition(had_copy);
+    assert!(!kept.is_empty() && !lost.is_empty());
+    for key in kept {
+        assert_eq!(scenario.read_through(survivor, &key).as_deref(), Some("old"), "{key}");
+    }
+    scenario.run_client(MINUTE, |client| async move {
+        for key in lost {
+            client.put(key, "new").await.unwrap();
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_growth_during_a_recovery_does_not_extend_it_to_other_keys() {
+    let (_, _, left) = Scenario::new(1).recover_and_hear_of_a_growth(&[0, 1, 2, 3]);
+    assert!(left.keys().map(|partition| partition.0).eq(8..2 * PARTITIONS), "{left:?}");
 }

@@ -118,6 +118,14 @@ impl Reporter {
                 self.asked = asked;
                 self.written = self.output.answer(|| survey.text(&findings), || survey.json(&findings));
             }
+            Progress::Grown { asked } => {
+                self.asked += asked;
+                note(&format!(
+                    "the swarm has grown meanwhile, and its partitions have new numbers: continuing with {} with the same \
+                     keys",
+                    units::partitions(asked)
+                ));
+            }
             Progress::Answered(action, result) => self.answer(action, &result),
         }
     }
