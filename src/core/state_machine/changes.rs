@@ -98,7 +98,7 @@ pub struct ChangesPage {
     /// The keys that have changed, each with its present state. `None`: it is absent.
     #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_RECORDED_KEYS>")]
     pub changes: Vec<(Key, Option<Entry>)>,
-    /// The longest [`PrefixLease`] that the leader would grant now.
+    /// The longest [`PrefixLease`] that the reader may ask for now. The leader may grant a shorter one.
     pub lease_ms: u32,
 }
 

@@ -41,7 +41,7 @@ const MIN_ROUNDS: u32 = FREE_ROUNDS + 2;
 const MAX_RENEWALS: u32 = 4;
 /// A lease lasts at most this long, plus four times the round before it. That doubles after each lease that was in vain.
 const FIRST_LEASE: Duration = Duration::from_millis(50);
-/// The longest lease, which is a little less than a leader saves.
+/// The longest lease, which is a little less than a leader offers.
 const MAX_LEASE: Duration = Duration::from_millis(400);
 
 /// Why an attempt has ended without a listing.
@@ -59,7 +59,7 @@ pub(super) enum Stop<E> {
 #[derive(Debug, Clone, Copy)]
 struct Round {
     is_quiet: bool,
-    /// The longest lease that all would grant.
+    /// The longest lease that all offer.
     lease: Duration,
 }
 

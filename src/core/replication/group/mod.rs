@@ -15,6 +15,7 @@
 //! - `recent`: which keys changed, for clients that watch a prefix;
 //! - `leases`: key leases, which hold back writes to the keys that a client reads or changes;
 //! - `cache_leases`: holds back writes to the keys that a cache serves;
+//! - `prefix_leases`: holds back writes to the keys of a listing; `lease_turns`: how listings share the time for that;
 //! - `blocked_clients`: clients that wait for the elements of a collection;
 //! - `log_readers`: lets backups read the log;
 //! - `replicas`: the voters and learners, and their nodes;
@@ -44,6 +45,7 @@ mod followers;
 mod invariants;
 mod leader;
 mod leader_lease;
+mod lease_turns;
 mod lease_wait;
 mod leases;
 mod log_readers;

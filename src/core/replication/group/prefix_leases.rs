@@ -9,12 +9,13 @@
 //! their decisions. The reader gets its response when those have released the keys and earlier writes are applied.
 //! Any number of readers can have a lease on the same keys.
 //!
-//! **Limit.** Leases run for at most a tenth of the time. The leader saves unused time up to [`MAX_SAVED`].
+//! **Limit.** Leases run for at most a tenth of the time, which the readers share as [`LeaseTurns`] decides.
 //!
 //! **Only progress depends on these leases**: the reader's last round still checks that nothing has changed.
 
 use std::time::Duration;
 
+use super::lease_turns::LeaseTurns;
 use super::leases::ClientWrite;
 use super::reads::{PendingRead, ReadRequest};
 use super::{Group, GroupContext};
@@ -24,10 +25,6 @@ use crate::state_machine::{
 };
 use crate::time::Timestamp;
 
-/// Leases may run for one part in so many of the time.
-const SHARE: u32 = 10;
-/// The most time that is saved for leases. So a write waits for half as long as its client does before it retries.
-const MAX_SAVED: Duration = Duration::from_millis(450);
 /// The most leases of one group. Further readers get none.
 const MAX_LEASES: usize = 256;
 /// The most writes of one group that are held back, and the most bytes of them. Further writes pass.
@@ -53,9 +50,7 @@ pub(super) struct PrefixLeases {
     held_bytes: usize,
     /// A lease has ended since the held writes were last proposed.
     has_ended: bool,
-    /// How much of [`MAX_SAVED`] was spent at the time `counted`.
-    spent: Duration,
-    counted: Timestamp,
+    turns: LeaseTurns,
 }
 
 impl PrefixLeases {
@@ -63,12 +58,9 @@ impl PrefixLeases {
         self.leases.is_empty() && self.held.is_empty()
     }
 
-    /// The time that is left for leases. Call it before a lease begins or ends.
-    fn count_time(&mut self, now: Timestamp) -> Duration {
-        let passed = now.since(std::mem::replace(&mut self.counted, now));
-        let leased = if self.leases.is_empty() { Duration::ZERO } else { passed };
-        self.spent = (self.spent + leased).saturating_sub(passed / SHARE);
-        MAX_SAVED.saturating_sub(self.spent)
+    /// Call this before a lease begins or ends.
+    fn count_time(&mut self, now: Timestamp) {
+        self.turns.count(!self.is_empty(), now);
     }
 
     /// Ends some leases. Returns their requests that still wait.
@@ -144,13 +136,13 @@ impl Group {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
         };
         let table = &mut lead.waits.prefix_leases;
-        let left = table.count_time(cx.now);
+        table.count_time(cx.now);
         if let Some(PrefixLease { reader, duration_ms }) = query.lease.take() {
             for earlier in table.end(|lease| lease.reader == reader, cx.now) {
                 cx.refuse(earlier.request, Refusal::Locked);
             }
-            let duration = Duration::from_millis(duration_ms.into());
-            if !duration.is_zero() && duration <= left && table.leases.len() < MAX_LEASES {
+            let duration = table.turns.grant(Duration::from_millis(duration_ms.into()));
+            if !duration.is_zero() && table.leases.len() < MAX_LEASES {
                 let selection = query.selection.clone();
                 let read = Some(PendingRead { request, ask: ReadRequest::Query(Query::Changed(query)) });
                 return table.leases.push(Lease {
@@ -162,7 +154,7 @@ impl Group {
                 });
             }
         }
-        let lease_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let lease_ms = u32::try_from(table.turns.offer().as_millis()).unwrap_or(u32::MAX);
         let page =
             ChangesPage { lease_ms, ..lead.changes_page(&query, applied, &self.machine, time, cx.now) };
         cx.answer(request, Answer::Changed(page.into()));

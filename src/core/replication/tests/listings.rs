@@ -181,8 +181,21 @@ fn leases_run_for_at_most_a_tenth_of_the_time() {
         let put = reader.put("a/1");
         !reader.is_done(put)
     };
-    // Each step takes 20 ms. What was saved lasts for 500 ms.
+    // Each step takes 20 ms. This reader ignores the offers, so it first uses up the savings and the credit.
     assert!((0..20).all(|_| is_held()));
+    assert!((0..30).filter(|_| is_held()).count() < 30);
     let held = (0..1000).filter(|_| is_held()).count();
     assert!((50..=105).contains(&held), "{held}");
+}
+
+#[test]
+fn leases_that_follow_each_other_hold_a_write_back_for_less_than_half_a_second() {
+    let mut reader = Reader::new();
+    reader.round(Some(400));
+    let (began, held) = (reader.sim.now, reader.put("a/1"));
+    while !reader.is_done(held) {
+        reader.round(Some(400));
+    }
+    let waited = reader.sim.now.since(began);
+    assert!((ms(400)..ms(500)).contains(&waited), "{waited:?}");
 }

@@ -13,6 +13,7 @@
 //! - `readers`: clients read beside large writes, while each node crashes once;
 //! - `recoveries`: nodes return after a forced recovery;
 //! - `slow_voter`: a node ends while the disk of another takes seconds for a sync;
+//! - `turns`: near and distant readers list the same busy prefix;
 //! - `unequal`: small machines run beside large ones;
 //! - `within_capacity`: clients ask for half of the capacity while conditions change, and nothing may be refused.
 
@@ -32,5 +33,7 @@ mod readers;
 mod recoveries;
 #[cfg(test)]
 mod slow_voter;
+#[cfg(test)]
+mod turns;
 mod unequal;
 mod within_capacity;

@@ -20,7 +20,7 @@ use roundtable_core::state_machine::{Database, Operation, Part, logged};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn small_swarm(seed: u64, binary: Level) -> Simulation {
+pub(super) fn small_swarm(seed: u64, binary: Level) -> Simulation {
     let mut simulation = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
     if binary < Level::LATEST {
         simulation.world.begin_with_old_binary(binary);
