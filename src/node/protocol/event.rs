@@ -72,7 +72,8 @@ pub enum NodeEvent {
         /// The reason, as text.
         reason: String,
     },
-    /// A client requested a restart, and the node is handing over its leaderships. The application should call
+    /// A client requested a restart, and the node has handed over its leaderships and, as one of two voters, its vote.
+    /// If that is not possible, the event comes 60 s after the request. The application should call
     /// [`Node::shutdown`](crate::Node::shutdown) and end.
     Stopping,
     /// The swarm has a new secret: earlier tickets of members are void.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Core, LastCopies, NodeEvent, Output, Stage};
+use super::{Core, LastCopies, REQUESTED_STOP_LIMIT, Stage};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -105,7 +105,8 @@ impl Member for Core {
             ));
         }
         self.hand_over(now);
-        self.outputs.push_back(Output::Event(NodeEvent::Stopping));
+        // The program is told only after the handover, because its shutdown has the short time limit of a signal.
+        self.stop_by.get_or_insert(now + REQUESTED_STOP_LIMIT);
         Ok(())
     }
 

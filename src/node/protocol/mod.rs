@@ -49,6 +49,9 @@ pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 const LEAP: u64 = 1 << 20;
 /// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
 const SECOND_WINDOW: Duration = Duration::from_secs(5);
+/// The most time for the handover after a client's request to stop. One of two voters needs about ten syncs in a row to
+/// give up its vote, and a disk that doesn't count as hanging may take seconds for each.
+pub(super) const REQUESTED_STOP_LIMIT: Duration = Duration::from_secs(60);
 
 /// The configuration of a [`Core`].
 #[derive(Debug, Clone)]
@@ -226,6 +229,8 @@ pub(super) struct Core {
     /// The directory of a stopped node that keeps this node from creating its first swarm.
     namesake: Option<PathBuf>,
     member_waits: MemberWaits,
+    /// After a client's request to stop: when the node stops even if it has not handed over.
+    stop_by: Option<Timestamp>,
     /// The last reported date, in milliseconds of Unix time.
     unix_ms: u64,
     /// The nodes that are shut out for good.
@@ -267,6 +272,7 @@ impl Core {
             same_name: SameName::new(now),
             namesake: None,
             member_waits: MemberWaits::default(),
+            stop_by: None,
             unix_ms: 0,
             expelled: BTreeSet::new(),
             storage: None,
@@ -629,7 +635,7 @@ impl Core {
             Stage::Serving(swarm) => swarm.next_deadline().min(self.dissolving_due()).min(self.next_hello),
             Stage::Left => Timestamp::NEVER,
         };
-        of_stage.min(self.member_waits.next_deadline())
+        of_stage.min(self.member_waits.next_deadline()).min(self.stop_by.unwrap_or(Timestamp::NEVER))
     }
 
     /// The next output; `None`: wait for an input.
@@ -711,6 +717,10 @@ impl Core {
                 }
             },
             Stage::Left => {}
+        }
+        if self.stop_by.is_some_and(|limit| limit <= now || self.has_handed_over()) {
+            self.stop_by = None;
+            self.outputs.push_back(Output::Event(NodeEvent::Stopping));
         }
     }
 

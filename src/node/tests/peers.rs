@@ -1,10 +1,10 @@
 //! Peers that come and go: members without data, and a swarm of two.
 
 use super::*;
-use crate::protocol::TakesData;
+use crate::protocol::{REQUESTED_STOP_LIMIT, TakesData};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds};
-use roundtable_core::wire::{Member as _, MemberView};
+use roundtable_core::wire::{Member as _, MemberView, Stop};
 
 const SOON: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
@@ -44,6 +44,19 @@ impl Scenario {
         self.world.with(node, Core::hand_over);
         self.run_until(2 * SECOND, "it has handed over", |it| it.core(node).has_handed_over());
         self.close(node);
+    }
+
+    /// Sends the request of `roundtable stop`, and returns the time until the node tells its program to shut down.
+    fn request_stop(&mut self, node: NodeId) -> Duration {
+        let began = self.now();
+        assert!(matches!(self.call(node, Stop), Some(Response::Node(_))));
+        let is_told = |it: &mut Self| it.has_said(node, &NodeEvent::Stopping);
+        self.run_until(REQUESTED_STOP_LIMIT + SECOND, "it is stopping", is_told);
+        self.now().since(began)
+    }
+
+    fn set_disk_latency(&mut self, node: NodeId, latency_us: (u64, u64)) {
+        self.world.machines.get_mut(&node).and_then(|it| it.disk.as_mut()).unwrap().latency_us = latency_us;
     }
 
     /// Ends a process after its disk has written everything.
@@ -348,4 +361,52 @@ fn one_of_two_nodes_stops_only_when_no_joint_configuration_needs_it() {
             assert!(scenario.core(nodes[1]).replicas().iter().all(|replica| replica.voters == nodes[1..]));
         }
     });
+}
+
+async fn keep_writing(client: Client, key: String) {
+    loop {
+        drop(client.put(key.clone(), "earlier").await);
+        tokio::time::sleep(SECOND / 10).await;
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_requested_stop_waits_until_the_other_of_two_nodes_with_slow_disks_serves_alone() {
+    for sync_ms in [700, 1000, 1400] {
+        let mut scenario = Scenario::new(sync_ms);
+        let nodes = scenario.on_disks(2);
+        for node in &nodes {
+            // A write may have to wait for the sync that is in progress.
+            scenario.set_disk_latency(*node, (sync_ms * 1000, sync_ms * 2000));
+        }
+        let client = scenario.library.client(&mut scenario.world);
+        let writers = keys(24).map(move |key| keep_writing(client.clone(), key));
+        let writers = scenario.library.spawn(&mut scenario.world, boxed(futures::future::join_all(writers)));
+        scenario.run(SOON);
+        let took = scenario.request_stop(nodes[0]);
+        assert!(took < REQUESTED_STOP_LIMIT, "syncs of {sync_ms} ms: {}", scenario.world.groups());
+        scenario.close(nodes[0]);
+        writers.abort();
+        scenario.set_disk_latency(nodes[1], (100, 1000));
+        scenario.run(SOON);
+        scenario.write_keys(&nodes[1..], "value");
+    }
+}
+
+#[test]
+fn a_requested_stop_is_quick_with_good_disks() {
+    for count in 1..=3 {
+        let mut scenario = Scenario::new(10);
+        let nodes = scenario.on_disks(count);
+        assert!(scenario.request_stop(nodes[0]) < SECOND, "{count} nodes");
+    }
+}
+
+#[test]
+fn a_requested_stop_takes_place_in_the_end_although_a_disk_hangs() {
+    let mut scenario = Scenario::new(11);
+    let nodes = scenario.on_disks(2);
+    scenario.world.stall(nodes[1], scenario.now() + 2 * REQUESTED_STOP_LIMIT);
+    assert!(scenario.request_stop(nodes[0]) >= REQUESTED_STOP_LIMIT);
 }

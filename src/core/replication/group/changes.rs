@@ -174,6 +174,9 @@ impl Group {
         stopping: &BTreeSet<NodeId>,
         cx: &mut GroupContext,
     ) -> bool {
+        if self.prolong_transfer(stopping, cx) {
+            return false;
+        }
         if self.log_running_time(MAX_UNLOGGED_AT_STOP, cx) {
             // A transfer would refuse that entry. The node calls again.
             return false;
@@ -191,6 +194,25 @@ impl Group {
             .collect();
         candidates.sort_unstable();
         candidates.into_iter().any(|(_, _, id)| self.start_transfer(id, cx))
+    }
+
+    /// Keeps a transfer to the only other voter from timing out. Returns whether there is one.
+    ///
+    /// That voter asks for the leader's vote only when its own is on its disk, which may take longer than a transfer.
+    /// An entry that the leader appended meanwhile would make the voter lose, and could not be committed without it.
+    fn prolong_transfer(&mut self, stopping: &BTreeSet<NodeId>, cx: &GroupContext) -> bool {
+        let voting = self.replicas.voting();
+        let is_pair = voting.voters.len() == 2 && voting.outgoing.is_empty();
+        let stays = |id: &u64| {
+            self.replicas.roster().replicas.iter().any(|(it, node)| it.0 == *id && !stopping.contains(node))
+        };
+        let successor = self.raw.raft.lead_transferee.filter(|id| is_pair && stays(id));
+        let Some((successor, lead)) = successor.zip(self.lead.as_mut()) else { return false };
+        lead.lease.begin_transfer(cx.now);
+        // This restarts Raft's own timeout, and repeats the order to campaign in case it was lost.
+        self.raw.raft.abort_leader_transfer();
+        self.raw.transfer_leader(successor);
+        true
     }
 
     pub(in crate::replication) fn ask_membership(&mut self, cx: &mut GroupContext) {

@@ -4,6 +4,9 @@
 //! would stop with it. The leader demotes it to a learner, and promotes it again when it is back. A crash gets no such
 //! help, because the survivor can't tell it from a network partition.
 //!
+//! With slow disks this takes many seconds. So after a client's request, the node tells its program to shut down only when
+//! the handover is complete. A signal leaves less time, because a supervisor may kill the process soon.
+//!
 //! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
 
 use std::collections::{BTreeSet, VecDeque};
