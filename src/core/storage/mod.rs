@@ -22,6 +22,7 @@ mod disk;
 mod end;
 mod format;
 mod index;
+mod margin;
 mod names;
 mod patient;
 mod reader;
@@ -133,6 +134,8 @@ pub struct StoreStats {
     pub log_bytes: u64,
     /// Size of all snapshots.
     pub snapshot_bytes: u64,
+    /// Bytes by which the log may still grow before it is twice as long as the snapshots.
+    pub log_growth_bytes: u64,
 }
 
 /// Why a store could not be opened.

@@ -6,8 +6,8 @@
 //! 2. It writes their snapshots to files, syncs and renames them, and syncs the directory.
 //! 3. It writes one record and syncs it. Only then does the node answer.
 //! 4. It deletes replaced snapshot files, and the oldest segments once snapshots cover all their entries.
-//! 5. If the log exceeds 64 MiB and twice the size of the snapshots, it asks for new snapshots of the partitions that
-//!    need the oldest segment.
+//! 5. If the log exceeds [`StoreConfig::log_bytes`] and twice the size of the snapshots, it asks for new snapshots of
+//!    the partitions that need the oldest segment.
 //!
 //! **Invariants.**
 //!
@@ -310,7 +310,9 @@ impl LogWriter {
     /// Whether the buffered record fits into the current segment at this offset. A record longer than a segment gets
     /// its own.
     fn fits(&self, at: u64) -> bool {
-        at + self.buffer.len() as u64 + END_BYTES <= self.config.segment_bytes
+        // An earlier process may have had longer segments, and what it has allocated is the reserve.
+        let segment_bytes = self.config.segment_bytes.max(self.current.allocated);
+        at + self.buffer.len() as u64 + END_BYTES <= segment_bytes
             || self.current.offset <= self.current.begin
     }
 
@@ -590,9 +592,11 @@ impl LogWriter {
     /// Statistics.
     pub(super) fn stats(&self) -> StoreStats {
         let before: u64 = self.segments.iter().map(|segment| segment.bytes).sum();
+        let (log_bytes, snapshot_bytes) = (before + self.current.offset, self.index.snapshot_bytes());
         StoreStats {
-            log_bytes: before + self.current.offset,
-            snapshot_bytes: self.index.snapshot_bytes(),
+            log_bytes,
+            snapshot_bytes,
+            log_growth_bytes: (2 * snapshot_bytes).min(self.config.most_log_bytes).saturating_sub(log_bytes),
             ..self.stats
         }
     }

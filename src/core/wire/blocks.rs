@@ -174,8 +174,11 @@ pub enum BlockRefusal {
     /// The node does not store the block, or its copy is damaged.
     #[error("the node does not have this block")]
     NoBlock,
-    /// The node's blocks have reached their limit, or its disk is full.
-    #[error("the node cannot store more blocks: its disk or its limit of {limit} bytes is full")]
+    /// The node's blocks have reached their limit, or its disk has only the free space that is kept for keys.
+    #[error(
+        "the node cannot store more blocks: its limit of {limit} bytes is full, or its disk has only the free space \
+         that is kept for keys"
+    )]
     Full {
         /// The limit, in bytes.
         limit: u64,

@@ -199,7 +199,7 @@ impl Data {
         let mut data = Self {
             level: dir.level()?,
             dir,
-            config,
+            config: config.for_disk_of(path),
             swarm: None,
             previous: None,
             noted_node: None,
@@ -719,6 +719,11 @@ impl Data {
     /// See [`Store::take_longest_sync`].
     pub(super) fn take_longest_sync(&self) -> Option<Duration> {
         self.store.as_ref()?.take_longest_sync()
+    }
+
+    /// See [`StoreStats::log_growth_bytes`](roundtable_core::storage::StoreStats::log_growth_bytes).
+    pub(super) fn log_growth_bytes(&self) -> u64 {
+        self.store.as_ref().map_or(0, |store| store.stats().log_growth_bytes)
     }
 
     /// A partition of which the store needs a snapshot; one at a time, since each takes time.

@@ -391,6 +391,8 @@ impl Runtime {
                 self.disk.note_written(*batch);
                 let longest_sync = self.data.as_ref().and_then(Data::take_longest_sync);
                 self.core.persisted(*batch, longest_sync, self.clock.now());
+                let log_growth = self.data.as_ref().map_or(0, Data::log_growth_bytes);
+                self.rpc.services.blocks.store().set_log_growth(log_growth);
             }
             storage::Event::Saved(id) => self.core.saved(*id, self.clock.now()),
             storage::Event::Full => self.core.set_full(true),

@@ -214,7 +214,7 @@ impl From<DatasetError> for Failure {
             DatasetError::NotFound => (Code::NotFound, "`roundtable dataset list` shows all datasets"),
             DatasetError::NotKept { reason: Some(BlockRefusal::Full { .. }), .. } => (
                 Code::Failed,
-                "not written; remove other datasets, or raise the limit of the nodes (`up --data-limit`)",
+                "not written; remove other datasets, free disk space, or raise the limit of the nodes (`up --data-limit`)",
             ),
             DatasetError::NotKept { reason: Some(BlockRefusal::NoBlock), .. } => (
                 Code::NoQuorum,

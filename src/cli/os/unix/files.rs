@@ -136,12 +136,6 @@ pub(crate) fn rename_locked_dir(from: &Path, to: &Path, lock: Option<File>) -> i
     renamed
 }
 
-/// The bytes that this user may still write in a directory.
-pub(crate) fn free_bytes(directory: &Path) -> io::Result<u64> {
-    let space = rustix::fs::statvfs(directory)?;
-    Ok(space.f_bavail.saturating_mul(space.f_frsize))
-}
-
 /// Whether a file is gone after a restart of the machine. Only Linux tells.
 #[cfg(target_os = "linux")]
 pub(crate) fn is_in_memory(file: &File) -> bool {

@@ -133,13 +133,6 @@ pub(crate) fn rename_locked_dir(from: &Path, to: &Path, lock: Option<File>) -> i
     rename(from, to)
 }
 
-/// The bytes that this user may still write in a directory.
-pub(crate) fn free_bytes(directory: &Path) -> io::Result<u64> {
-    let (directory, mut free) = (directory.to_string_lossy(), 0);
-    winsafe::GetDiskFreeSpaceEx(Some(&directory), Some(&mut free), None, None).map_err(into_io)?;
-    Ok(free)
-}
-
 pub(crate) fn is_in_memory(_: &File) -> bool {
     false
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::io::Errno;
 
 pub use super::reclaim::remove as remove_large_file;
-use crate::os::Patience;
+use crate::os::{DiskSpace, Patience};
 
 /// An open file keeps no other program from renaming or removing it.
 pub const PATIENCE: Patience = Patience::NONE;
@@ -121,6 +121,13 @@ pub fn is_displaced(file: &File, path: &Path) -> bool {
         (Ok(open), Ok(named)) => (open.st_dev, open.st_ino) != (named.st_dev, named.st_ino),
         (_, named) => matches!(named, Err(Errno::NOENT | Errno::NOTDIR)),
     }
+}
+
+/// The space of a directory's file system.
+pub fn disk_space(directory: &Path) -> io::Result<DiskSpace> {
+    let space = rustix::fs::statvfs(directory)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+    Ok(DiskSpace { free_bytes: bytes(space.f_bavail), total_bytes: bytes(space.f_blocks) })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Once;
 
-use crate::os::Patience;
+use crate::os::{DiskSpace, Patience};
 
 /// Another program may keep a file from being opened, renamed or removed.
 pub const PATIENCE: Patience = Patience::WINDOWS;
@@ -150,6 +150,14 @@ pub fn evict(_file: &File) {}
 /// Whether an open file is no longer at `path`. Another error than a missing file is no evidence of that.
 pub fn is_displaced(_file: &File, path: &Path) -> bool {
     matches!(path.try_exists(), Ok(false))
+}
+
+/// The space of a directory's file system.
+pub fn disk_space(directory: &Path) -> io::Result<DiskSpace> {
+    let (directory, mut free_bytes, mut total_bytes) = (directory.to_string_lossy(), 0, 0);
+    winsafe::GetDiskFreeSpaceEx(Some(&directory), Some(&mut free_bytes), Some(&mut total_bytes), None)
+        .map_err(into_io)?;
+    Ok(DiskSpace { free_bytes, total_bytes })
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 //! deletes a block by itself, except a [spare](BlockStore::set_spare) one. After a failed read, the block only stops counting as held, until a read succeeds or the
 //! block is stored again.
 //!
+//! **Room.** The blocks stay within their budget, and leave a [margin](super::margin) of free space for the keys.
+//!
 //! **Method.** The file `<swarm>/<dataset>/<number>` is written under a temporary name and renamed when complete. A lock
 //! on `<swarm>/lock` keeps other nodes out. The [`BlockIndex`] lists the blocks in memory, and its mutex is never held
 //! during I/O. `directory` has the files, and `file` the format of a block.
@@ -15,7 +17,7 @@ mod index;
 mod temporary;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -24,8 +26,10 @@ pub use directory::{SwarmBlocks, swarms_with_blocks};
 pub use index::{BlockIndex, Flaw, Header, StoredBlock, StoredDataset};
 
 use super::disk::is_full;
+use super::margin::{margin_bytes, space_at};
 use crate::batch::dataset::{BlockId, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, SwarmId};
+use crate::os::DiskSpace;
 use crate::private;
 use crate::sync::lock;
 use temporary::TemporaryDir;
@@ -44,11 +48,20 @@ pub enum BlockLocation {
     Temporary(PathBuf),
 }
 
+impl BlockLocation {
+    fn path(&self) -> &Path {
+        let (Self::Kept(path) | Self::Temporary(path)) = self;
+        path
+    }
+}
+
 /// The blocks of a node. The methods that can fail, and those that remove something, block the thread.
 #[derive(Debug)]
 pub struct BlockStore {
     location: BlockLocation,
     budget: u64,
+    /// Measures the disk. Tests replace it.
+    space_at: fn(&Path) -> Option<DiskSpace>,
     state: Mutex<State>,
     /// Shared while a block is written, and exclusive while the directory is opened or a file is deleted.
     files: RwLock<()>,
@@ -63,6 +76,10 @@ struct State {
     index: BlockIndex,
     /// Bytes of the blocks that are being written, and of the node's other files.
     reserved: u64,
+    /// The part of `reserved` that the disk may still count as free.
+    unwritten: u64,
+    /// See [`BlockStore::set_log_growth`].
+    log_growth: u64,
     /// The number of blocks that are being written.
     writing: usize,
     /// The datasets to delete if there is no room, in this order.
@@ -95,7 +112,7 @@ pub enum BlockError {
     /// The block's file has wrong contents, as the text says.
     #[error("the block is damaged: {0}")]
     Damaged(String),
-    /// The blocks have reached their limit, or the disk is full.
+    /// The blocks have reached their limit, or the disk has no free space beyond its margin.
     #[error("not stored: the disk or its share for blocks is full")]
     Full,
     /// The bytes don't match the checksum, or another block has this id.
@@ -116,6 +133,11 @@ impl From<io::Error> for BlockError {
 }
 
 impl State {
+    fn reserve(&mut self, bytes: u64) {
+        self.reserved += bytes;
+        self.unwritten += bytes;
+    }
+
     fn reset(&mut self, access: BlockAccess) -> Option<Arc<SwarmBlocks>> {
         self.access = access;
         self.spare = Arc::default();
@@ -133,12 +155,15 @@ impl BlockStore {
             access: BlockAccess::Unread,
             index: BlockIndex::new(rand::random()),
             reserved: 0,
+            unwritten: 0,
+            log_growth: 0,
             writing: 0,
             spare: Arc::default(),
         };
         Self {
             location,
             budget,
+            space_at,
             state: Mutex::new(state),
             files: RwLock::default(),
             scratch: Mutex::default(),
@@ -291,6 +316,19 @@ impl BlockStore {
         }
     }
 
+    /// Adds to the margin the bytes by which the log may grow although no key is added.
+    pub fn set_log_growth(&self, bytes: u64) {
+        self.state().log_growth = bytes;
+    }
+
+    /// Deletes spare datasets while the margin is short, because keys or other files have taken space.
+    pub fn restore_margin(&self) {
+        if !self.state().spare.is_empty() {
+            // The margin may stay short: no other block is ever deleted for it.
+            let _ = self.making_room(|| self.check_margin(0));
+        }
+    }
+
     /// Repeats work that finds no room, after deleting one spare dataset each time.
     fn making_room(&self, work: impl Fn() -> Result<(), BlockError>) -> Result<(), BlockError> {
         // Taken first, because another thread may delete one of them after the work has failed.
@@ -319,23 +357,31 @@ impl BlockStore {
                 None => {}
             }
             let replaced = stored.and_then(|stored| stored.header).map_or(0, |header| header.length);
-            if !self.has_room(&state, header.length.saturating_sub(replaced).into()) {
+            if !self.fits_budget(&state, header.length.saturating_sub(replaced).into()) {
                 return Err(BlockError::Full);
             }
-            state.reserved += u64::from(header.length);
+            state.reserve(header.length.into());
             state.writing += 1;
             let dataset = state.index.datasets().get(&block.dataset);
             (dataset.is_some_and(|dataset| dataset.name.as_deref() == Some(name)), stored.is_some())
         };
-        // After a flaw, the directory may be gone too.
-        let named = if has_name && !has_flaw { Ok(()) } else { directory.write_name(block.dataset, name) };
-        let written = named.and_then(|()| directory.write_block(block, header, bytes));
+        // A block that replaces its own file takes no further space.
+        let replaces = has_flaw && directory.block_path(block).exists();
+        let room = if replaces { Ok(()) } else { self.check_margin(0) };
+        let written = room.and_then(|()| {
+            // After a flaw, the directory may be gone too.
+            if !has_name || has_flaw {
+                directory.write_name(block.dataset, name)?;
+            }
+            Ok(directory.write_block(block, header, bytes)?)
+        });
         if has_flaw && written.is_ok() {
             directory.set_damaged(block, false);
         }
         let noted = written.map(|()| self.change(&directory, |index| index.insert(block, name, header)));
         let mut state = self.state();
         state.reserved -= u64::from(header.length);
+        state.unwritten -= u64::from(header.length);
         state.writing -= 1;
         noted?.ok_or(BlockError::NoSwarm)
     }
@@ -346,9 +392,10 @@ impl BlockStore {
     /// As [`put`](Self::put) would fail.
     pub fn probe(&self, length: u32) -> Result<(), BlockError> {
         self.making_room(|| {
-            if !self.has_room(&self.state(), length.into()) {
+            if !self.fits_budget(&self.state(), length.into()) {
                 return Err(BlockError::Full);
             }
+            self.check_margin(length.into())?;
             Ok(self.directory_for_writing()?.probe(length)?)
         })
     }
@@ -430,17 +477,27 @@ impl BlockStore {
         }
     }
 
-    /// Reserves part of the limit for other files of the node. `false`: too little is left.
+    /// Reserves room for other files of the node, on the disk of the blocks. `false`: too little is left. The caller
+    /// must then [note](Self::note_written) that it has written the bytes, or never will. Blocks the thread.
     pub fn reserve(&self, bytes: u64) -> bool {
         let reserve = || {
             let mut state = self.state();
-            if !self.has_room(&state, bytes) {
+            if !self.fits_budget(&state, bytes) {
                 return Err(BlockError::Full);
             }
-            state.reserved += bytes;
-            Ok(())
+            state.reserve(bytes);
+            drop(state);
+            self.check_margin(0).inspect_err(|_| {
+                self.note_written(bytes);
+                self.release(bytes);
+            })
         };
         self.making_room(reserve).is_ok()
+    }
+
+    /// Notes that [reserved](Self::reserve) bytes will take no more of the disk's free space.
+    pub fn note_written(&self, bytes: u64) {
+        self.state().unwritten -= bytes;
     }
 
     /// Releases [reserved](Self::reserve) bytes.
@@ -454,7 +511,7 @@ impl BlockStore {
     /// # Errors
     /// If the directory cannot be created.
     pub fn scratch(&self) -> io::Result<PathBuf> {
-        let (BlockLocation::Kept(parent) | BlockLocation::Temporary(parent)) = &self.location;
+        let parent = self.location.path();
         let mut scratch = lock(&self.scratch);
         let directory = match &mut *scratch {
             Some(known) => known,
@@ -468,8 +525,23 @@ impl BlockStore {
         Ok(path)
     }
 
-    fn has_room(&self, state: &State, bytes: u64) -> bool {
+    fn fits_budget(&self, state: &State, bytes: u64) -> bool {
         state.index.bytes() + state.reserved + bytes <= self.budget
+    }
+
+    /// Fails unless the disk keeps its margin after all writes in flight and `bytes` more.
+    fn check_margin(&self, bytes: u64) -> Result<(), BlockError> {
+        // The state is read first, so a write that ends meanwhile counts twice, instead of not at all.
+        let needed = {
+            let state = self.state();
+            state.unwritten + state.log_growth + bytes
+        };
+        match (self.space_at)(self.location.path()) {
+            Some(space) if space.free_bytes < needed + margin_bytes(space.total_bytes) => {
+                Err(BlockError::Full)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Changes the index, unless it is that of another directory by now.

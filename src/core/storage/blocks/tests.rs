@@ -281,6 +281,83 @@ fn the_budget_is_kept() {
     assert_eq!((store.used(), store.status().1), (1000, 2));
 }
 
+/// A store on a disk of 800 bytes, whose margin is 200. Only blocks and a file `other` take space there.
+fn on_small_disk(directory: &Path) -> BlockStore {
+    fn used(path: &Path) -> u64 {
+        let Ok(entries) = fs::read_dir(path) else {
+            let name = path.file_name().unwrap().to_str().unwrap();
+            let length = fs::metadata(path).unwrap().len();
+            return match name {
+                "other" => length,
+                _ if name.parse::<u32>().is_ok() => length - HEADER_BYTES as u64,
+                _ => 0,
+            };
+        };
+        entries.map(|entry| used(&entry.unwrap().path())).sum()
+    }
+    let space_at =
+        |blocks: &Path| Some(DiskSpace { free_bytes: 800 - used(blocks.parent()?), total_bytes: 800 });
+    BlockStore { space_at, ..kept(directory) }
+}
+
+#[test]
+fn blocks_and_runs_leave_the_margin_free() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = on_small_disk(directory.path());
+    put(&store, block(1, 0), &[1; 400]).unwrap();
+    assert!(matches!(put(&store, block(1, 1), &[1; 201]), Err(BlockError::Full)));
+    assert!(matches!(store.probe(201), Err(BlockError::Full)));
+    assert!(!store.reserve(201));
+    assert_eq!(store.used(), 400);
+
+    // A run counts before it is written, but not twice afterwards.
+    assert!(store.reserve(150));
+    assert!(store.probe(51).is_err());
+    fs::write(directory.path().join("other"), [1; 150]).unwrap();
+    store.note_written(150);
+    store.probe(50).unwrap();
+
+    store.set_log_growth(1);
+    assert!(store.probe(50).is_err());
+    store.set_log_growth(0);
+    put(&store, block(1, 1), &[1; 50]).unwrap();
+}
+
+#[test]
+fn a_short_margin_costs_only_spare_datasets_and_the_oldest_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = on_small_disk(directory.path());
+    for dataset in 1..=3 {
+        put(&store, block(dataset, 0), &[1; 100]).unwrap();
+    }
+    store.set_spare(&[DatasetId(2), DatasetId(1)]);
+    for (other_bytes, held) in [(300, [true; 3]), (301, [true, false, true]), (600, [false, false, true])] {
+        fs::write(directory.path().join("other"), vec![1; other_bytes]).unwrap();
+        store.restore_margin();
+        assert_eq!([1, 2, 3].map(|dataset| holds(&store, block(dataset, 0))), held, "{other_bytes}");
+    }
+}
+
+#[test]
+fn a_damaged_block_is_replaced_although_the_margin_is_short() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = on_small_disk(directory.path());
+    put(&store, block(1, 0), &[1; 100]).unwrap();
+    fs::write(directory.path().join("other"), [1; 550]).unwrap();
+    put(&store, block(1, 0), &[1; 100]).unwrap();
+    fs::write(file(directory.path(), block(1, 0)), [2; HEADER_BYTES + 100]).unwrap();
+    assert!(store.get(block(1, 0)).is_err());
+    put(&store, block(1, 0), &[1; 100]).unwrap();
+    assert_eq!(store.get(block(1, 0)).unwrap().1, [1; 100][..]);
+}
+
+#[test]
+fn a_disk_of_unknown_size_has_no_margin() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = BlockStore { space_at: |_| None, ..kept(directory.path()) };
+    put(&store, block(1, 0), &[1; 1000]).unwrap();
+}
+
 #[test]
 fn a_temporary_store_cleans_up_after_itself_and_killed_ones() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Opens the directory of blocks, notices when it changes, and finds out when a full node has room again.
+//! Opens the directory of blocks, notices when it changes, frees space when the disk's margin is short, and finds out
+//! when a full node has room again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub(super) async fn run(blocks: Arc<Blocks>) {
         if store.swarm().is_some() {
             let blocks = Arc::clone(&blocks);
             let work = move || {
+                blocks.store().restore_margin();
                 // The store's status has the error.
                 if blocks.store().refresh().is_ok() && look % LOOKS_PER_PROBE == 0 {
                     blocks.probe();

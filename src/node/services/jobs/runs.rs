@@ -175,6 +175,7 @@ impl Runs {
         let mut out = BufWriter::with_capacity(WRITE_BYTES, out);
         let run = sort(&mut out).map_err(disk)?;
         out.flush().map_err(disk)?;
+        file.reserved.note_written();
         file.parts.clone_from(&run.parts);
         Ok((file, run))
     }
@@ -191,7 +192,7 @@ impl Runs {
 
     /// An empty reservation from the limit for blocks.
     pub(super) fn reserve_nothing(&self) -> Reserved {
-        Reserved { store: Arc::clone(&self.store), bytes: 0, used: 0 }
+        Reserved { store: Arc::clone(&self.store), bytes: 0, used: 0, unwritten: 0 }
     }
 }
 
@@ -211,6 +212,7 @@ impl RunFile {
     pub(super) fn complete(&mut self, parts: Vec<RunPart>, reserved: Reserved) {
         self.parts = parts;
         self.reserved = reserved;
+        self.reserved.note_written();
     }
 }
 
@@ -227,6 +229,8 @@ pub(super) struct Reserved {
     bytes: u64,
     /// Reserved bytes that are in use.
     used: u64,
+    /// Reserved bytes that may not be in the file yet.
+    unwritten: u64,
 }
 
 impl Reserved {
@@ -234,24 +238,31 @@ impl Reserved {
     pub(super) fn take(&mut self, bytes: u64) -> io::Result<()> {
         let needed = (self.used + bytes).saturating_sub(self.bytes);
         if needed > 0 {
+            self.note_written();
             let more = needed.max(RESERVED_BYTES);
             if !self.store.reserve(more) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             self.bytes += more;
+            self.unwritten = more;
         }
         self.used += bytes;
         Ok(())
     }
 
+    fn note_written(&mut self) {
+        self.store.note_written(std::mem::take(&mut self.unwritten));
+    }
+
     /// An empty reservation for another file.
     pub(super) fn another(&self) -> Self {
-        Self { store: Arc::clone(&self.store), bytes: 0, used: 0 }
+        Self { store: Arc::clone(&self.store), bytes: 0, used: 0, unwritten: 0 }
     }
 }
 
 impl Drop for Reserved {
     fn drop(&mut self) {
+        self.note_written();
         self.store.release(self.bytes);
     }
 }

@@ -14,6 +14,7 @@ use crate::os;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::report::units;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
+use roundtable_core::os::disk_space;
 use roundtable_core::os::{FileAt, check_durable};
 use roundtable_core::time::Clock;
 
@@ -115,7 +116,7 @@ fn read(directory: &Path) -> io::Result<DiskReading> {
     times.sort_unstable();
     Ok(DiskReading {
         write: times[times.len() / 2],
-        free_bytes: os::free_bytes(directory)?,
+        free_bytes: disk_space(directory)?.free_bytes,
         in_memory: os::is_in_memory(&file),
     })
 }

@@ -9,8 +9,7 @@ use roundtable_core::time::Timestamp;
 
 /// The longest that they stay.
 const REPLACED_TTL: Duration = Duration::from_mins(10);
-/// The most blocks of replaced datasets, besides those of the largest. The disk may be smaller than the limit for blocks,
-/// and the log needs room too.
+/// The most blocks of replaced datasets, besides those of the largest. The store deletes them earlier if it lacks room.
 const MAX_REPLACED_BLOCKS: usize = 1024;
 
 impl Ledger {
