@@ -46,7 +46,8 @@ pub enum Error {
     /// of recent writers is full, which the client logs. Not applied.
     #[error("overloaded: the swarm gets more requests than it can take")]
     Overloaded,
-    /// Too many of the key's replicas have a disk that is full or hangs. Not applied; reads still work.
+    /// Too many of the key's replicas have a disk that is full or hangs. Not applied. Reads still work, and
+    /// on full disks so do a bounded number of deletions.
     #[error(
         "storage full: too many of the key's replicas have a disk that is full or hangs (`roundtable members` names them)"
     )]

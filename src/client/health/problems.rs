@@ -263,7 +263,7 @@ impl Checkup {
     fn disk(&self, status: &NodeStatus) -> Option<Problem> {
         let node = refuses_writes(status).then_some(status.node)?;
         let (state, advice) = match self.hangs.get(&node) {
-            Some(false) => ("is full", "free space there"),
+            Some(false) => ("is full", "free space there, or delete datasets"),
             Some(true) => ("hangs", "check the disk and the kernel's log there"),
             None => ("is full or hangs", "`roundtable members` says which. If it is full, free space there"),
         };

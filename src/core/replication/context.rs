@@ -61,6 +61,8 @@ pub(super) struct GroupContext {
     pub(super) issued: Version,
     /// Whether the disk is full: see `group::disk_full`.
     pub(super) full_disk: Option<FullDisk>,
+    /// Bytes of the deletions of keys that were admitted to full disks since the last heartbeat: see `group::deletions`.
+    pub(super) key_deletion_bytes: usize,
     /// The memory of all replicas.
     pub(super) memory: NodeMemory,
     /// The writes of this pass, and the number of their batch.
@@ -104,6 +106,7 @@ impl GroupContext {
             digests: Digests::default(),
             issued: Version(0),
             full_disk: None,
+            key_deletion_bytes: 0,
             memory: NodeMemory::new(),
             writes: Vec::new(),
             batch: 1,

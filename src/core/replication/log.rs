@@ -172,6 +172,11 @@ impl ReplicaLog {
         self.bytes
     }
 
+    /// Bytes of the entries after this index; `None`: the log doesn't have them.
+    pub(super) fn bytes_after(&self, index: u64) -> Option<usize> {
+        self.follows_on(index).then(|| self.entries.iter().skip(self.position(index + 1)).map(bytes_of).sum())
+    }
+
     fn last(&self) -> u64 {
         self.truncated.0 + self.entries.len() as u64
     }

@@ -121,7 +121,7 @@ pub struct RaftMessage {
     pub kind: RaftKind,
     /// The sender's term (of votes: the term of the election).
     pub term: u64,
-    /// The term of the entry at `index`.
+    /// The term of the entry at `index`. In the heartbeat response of a full disk: the bytes left of its reserve.
     pub log_term: u64,
     /// The index of the entry before `entries`, or of the last entry that matched or exists. In a vote or a heartbeat
     /// response: the wall clock of the sender, in milliseconds of Unix time, or 0.
@@ -130,8 +130,8 @@ pub struct RaftMessage {
     pub commit: u64,
     /// The term of the entry at `commit`.
     pub commit_term: u64,
-    /// Refused. In a heartbeat response: the sender's disk is full, and it accepts no entries. In an append: a new
-    /// leader must commit these entries before it can serve reads, so a full disk should store them too.
+    /// Refused. In a heartbeat response: the sender's disk is full, and it accepts no entries. In an append: a full
+    /// disk should store these entries too, because a new leader's reads or a deletion wait for them.
     pub reject: bool,
     /// Where the log of the replica that refuses entries may match. In a follower's other responses: 1 if its memory is
     /// full. From a leader, and in a vote: the partition's time, or 0; a vote names the term of that time in `log_term`.
@@ -156,9 +156,21 @@ impl RaftMessage {
         self.entries.iter().map(LogEntry::data_bytes).sum()
     }
 
-    /// Marks entries that a new leader must commit before it can serve reads.
-    pub(super) fn mark_takeover(&mut self) {
+    /// Marks entries that a full disk should store too.
+    pub(super) fn mark_for_full_disk(&mut self) {
         self.reject = true;
+    }
+
+    /// Sets in a heartbeat response that the sender's disk is full, with the bytes that are left of its reserve.
+    pub(super) fn set_full_disk(&mut self, reserve_bytes: Option<usize>) {
+        self.reject = reserve_bytes.is_some();
+        self.log_term = reserve_bytes.unwrap_or(0) as u64;
+    }
+
+    /// Takes out what [`RaftMessage::set_full_disk`] has set, which Raft must not see.
+    pub(super) fn take_full_disk(&mut self) -> Option<usize> {
+        let reserve_bytes = usize::try_from(std::mem::take(&mut self.log_term)).unwrap_or(0);
+        std::mem::take(&mut self.reject).then_some(reserve_bytes)
     }
 
     /// Sets whether the memory of the sender's node is full, if this kind of response can carry it.
@@ -178,8 +190,8 @@ impl RaftMessage {
         self.kind == RaftKind::HeartbeatResponse || self.kind == RaftKind::AppendResponse && !self.reject
     }
 
-    /// Whether the message is marked by [`RaftMessage::mark_takeover`].
-    pub(super) fn is_takeover(&self) -> bool {
+    /// Whether the message is marked by [`RaftMessage::mark_for_full_disk`].
+    pub(super) fn is_for_full_disk(&self) -> bool {
         self.kind == RaftKind::Append && self.reject
     }
 }

@@ -66,8 +66,8 @@ pub struct StoreConfig {
     pub log_bytes: u64,
     /// Length of the log from which it asks in any case: a start reads the whole log into memory. No limit.
     pub most_log_bytes: u64,
-    /// Blocks allocated ahead of the log's end, as a reserve for a full disk: with it, replicas can still vote and old
-    /// segments can be deleted. At most one segment. 4 MiB.
+    /// Blocks allocated ahead of the log's end, as a reserve for a full disk: with it, replicas can still vote and
+    /// store deletions, and old segments can be deleted. At most one segment. 4 MiB.
     pub reserve_bytes: u64,
     /// Number of waiting batches from which [`Store::can_accept`] returns false. 1024.
     pub queue_batches: usize,
@@ -136,6 +136,8 @@ pub struct StoreStats {
     pub snapshot_bytes: u64,
     /// Bytes by which the log may still grow before it is twice as long as the snapshots.
     pub log_growth_bytes: u64,
+    /// Bytes that the log can take without free space, after the waiting batches. 0 while a write can't proceed.
+    pub reserve_bytes: u64,
 }
 
 /// Why a store could not be opened.

@@ -169,14 +169,18 @@ impl Saver {
         Ok(())
     }
 
-    /// Waits before the next attempt to write to a full disk.
+    /// Waits before the next attempt to write to a full disk. The wait ends early if the log finds space again.
     fn wait_for_space(&self, id: u64, pause: Duration) {
-        self.shared.change_full(|state| state.saves.full = true);
+        let mut log_was_full = false;
+        self.shared.change_full(|state| {
+            state.saves.full = true;
+            log_was_full = state.full;
+        });
         let state = self.shared.state();
-        let waits = self
-            .shared
-            .work_of_saver
-            .wait_timeout_while(state, pause, |state| state.is_open() && state.saves.current == Some(id));
+        let waits = self.shared.work_of_saver.wait_timeout_while(state, pause, |state| {
+            let has_space_again = log_was_full && !state.full;
+            state.is_open() && state.saves.current == Some(id) && !has_space_again
+        });
         drop(waits.unwrap_or_else(PoisonError::into_inner));
     }
 }

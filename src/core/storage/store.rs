@@ -112,7 +112,8 @@ pub(super) struct StoreState {
     /// Batches and bytes that are submitted but not persisted, including those being written.
     waiting: usize,
     waiting_bytes: usize,
-    full: bool,
+    /// Whether the log finds the disk full.
+    pub(super) full: bool,
     failed: Option<Arc<io::Error>>,
     stats: StoreStats,
     /// See [`Store::take_longest_sync`].
@@ -299,6 +300,12 @@ impl Store {
         }
     }
 
+    /// Whether a large snapshot waits for free space.
+    #[cfg(test)]
+    pub(super) fn waits_to_save(&self) -> bool {
+        self.shared.state().saves.full
+    }
+
     /// Whether the store accepts another batch, of any size.
     pub fn can_accept(&self) -> bool {
         self.fits(&self.shared.state())
@@ -331,6 +338,7 @@ impl Store {
         StoreStats {
             fsyncs: state.stats.fsyncs + state.saves.stats.fsyncs,
             bytes_written: state.stats.bytes_written + state.saves.stats.bytes_written,
+            reserve_bytes: state.stats.reserve_bytes.saturating_sub(state.waiting_bytes as u64),
             ..state.stats
         }
     }
@@ -498,6 +506,7 @@ impl WriterThread {
                         return Ok(());
                     }
                     self.maintain()?;
+                    self.request_snapshots();
                 }
             }
         }
@@ -548,7 +557,6 @@ impl WriterThread {
             writer.commit(batches).map(|()| began.elapsed())
         };
         let Some(took) = self.retry_while_full(commit)? else { return Ok(false) };
-        let requested = self.writer.request_snapshots();
         let stats = self.writer.stats();
         let bytes = batches.iter().map(|batch| batch.bytes).sum::<usize>();
         // A snapshot takes several syncs.
@@ -561,7 +569,6 @@ impl WriterThread {
         state.waiting -= batches.len();
         state.waiting_bytes -= bytes;
         state.pending.persisted = batches.last().map(|batch| batch.number);
-        state.pending.requested.extend(requested);
         state.stats = stats;
         drop(state);
         self.shared.event.notify_one();
@@ -585,6 +592,7 @@ impl WriterThread {
 
     /// Waits before the next attempt to write to a full disk. `false`: the store was dropped.
     fn wait_for_space(&self, error: &io::Error) -> io::Result<bool> {
+        self.shared.state().stats = StoreStats { reserve_bytes: 0, ..self.writer.stats() };
         self.set_full(true);
         let state = self.shared.state();
         if state.phase == StorePhase::Closing {
@@ -599,7 +607,11 @@ impl WriterThread {
     }
 
     fn set_full(&self, full: bool) {
-        self.shared.change_full(|state| state.full = full);
+        self.shared.change_full(|state| {
+            if std::mem::replace(&mut state.full, full) && !full {
+                self.shared.work_of_saver.notify_one();
+            }
+        });
     }
 
     /// One step of background work; returns whether there is more.
@@ -628,6 +640,12 @@ impl WriterThread {
             Ok(()) => {}
         }
         // After a large delete, the log is too long although nobody writes.
+        self.request_snapshots();
+        Ok(more)
+    }
+
+    /// Call it after [`maintain`](Self::maintain): the node must know of a full disk before it answers the request.
+    fn request_snapshots(&mut self) {
         let requested = self.writer.request_snapshots();
         let mut state = self.shared.state();
         state.stats = self.writer.stats();
@@ -635,7 +653,6 @@ impl WriterThread {
             state.pending.requested.extend(requested);
             self.shared.event.notify_one();
         }
-        Ok(more)
     }
 
     fn end(&mut self) -> io::Result<()> {

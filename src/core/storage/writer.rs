@@ -25,7 +25,7 @@
 //! file system's journal.
 //!
 //! **Disk full.** The node reports a full disk as soon as it can't refill the reserve, and repeats the write until
-//! there is space. The reserve still takes votes, and the entries that a new leader must commit.
+//! there is space. The reserve still takes votes, deletions, and the entries that a new leader must commit.
 //!
 //! **A deleted or moved directory** counts as a full disk. Writes to the open files would succeed, but no restart would
 //! find them.
@@ -533,8 +533,7 @@ impl LogWriter {
     /// Allocates blocks ahead of the log's end, so that a sync only writes the record, and as a reserve for a full
     /// disk. Returns whether there is more to do.
     fn fill(&mut self) -> Result<bool, WriteError> {
-        let ahead = self.current.allocated.saturating_sub(self.current.offset);
-        if ahead + self.recycled.unwrap_or(0) >= self.config.reserve_bytes {
+        if self.reserve_bytes() >= self.config.reserve_bytes {
             return Ok(false);
         }
         let written = if self.current.allocated < self.config.segment_bytes {
@@ -559,6 +558,10 @@ impl LogWriter {
         self.stats.fsyncs += 1;
         self.stats.bytes_written += written;
         Ok(written > 0)
+    }
+
+    fn reserve_bytes(&self) -> u64 {
+        self.current.allocated.saturating_sub(self.current.offset) + self.recycled.unwrap_or(0)
     }
 
     /// The partitions that should write a snapshot now, so that old segments can be deleted. Returns each once.
@@ -597,6 +600,7 @@ impl LogWriter {
             log_bytes,
             snapshot_bytes,
             log_growth_bytes: (2 * snapshot_bytes).min(self.config.most_log_bytes).saturating_sub(log_bytes),
+            reserve_bytes: if self.is_displaced { 0 } else { self.reserve_bytes() },
             ..self.stats
         }
     }

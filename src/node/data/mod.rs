@@ -726,6 +726,11 @@ impl Data {
         self.store.as_ref().map_or(0, |store| store.stats().log_growth_bytes)
     }
 
+    /// What is left of the log's reserve, if the disk is full. Otherwise 0.
+    pub(super) fn reserve_bytes(&self) -> u64 {
+        self.store.as_ref().filter(|_| self.full).map_or(0, |store| store.stats().reserve_bytes)
+    }
+
     /// A partition of which the store needs a snapshot; one at a time, since each takes time.
     pub(super) fn wanted(&mut self) -> Option<PartitionId> {
         if self.can_accept() { self.wanted.pop_first() } else { None }

@@ -48,7 +48,7 @@ pub enum NodeEvent {
         partitions: Vec<PartitionId>,
     },
     /// The disk is full. Other nodes take over the partitions that this node leads, if those with free disk space are
-    /// a majority; else writes to them are refused. Reads continue.
+    /// a majority; else writes to them are refused. Reads continue, and so do a bounded number of deletions.
     StorageFull,
     /// The disk has free space again.
     StorageNotFull,

@@ -583,6 +583,10 @@ impl Runtime {
                 }
             }
         }
+        // The store has all batches by now, so its report includes them.
+        if let (Some(data), Some(swarm)) = (&self.data, self.core.serving()) {
+            swarm.set_reserve(data.reserve_bytes());
+        }
         if !self.handing_over.is_empty() && self.core.has_handed_over() {
             for done in self.handing_over.drain(..) {
                 // The caller may have given up.

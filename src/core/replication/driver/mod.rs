@@ -194,8 +194,8 @@ impl Driver {
         }
     }
 
-    /// Sets whether the disk is full. While it is, this node refuses proposals and still serves reads, and transfers
-    /// its leaderships to nodes with free space, if those are a majority.
+    /// Sets whether the disk is full. While it is, this node serves reads and refuses proposals other than deletions. It
+    /// transfers its leaderships to nodes with free space, if those are a majority.
     pub fn set_full(&mut self, full: bool) {
         let now = self.cx.now;
         self.cx.full_disk = full.then(|| self.cx.full_disk.unwrap_or(FullDisk::since(now)));
@@ -203,6 +203,13 @@ impl Driver {
             for partition in self.led() {
                 self.with(partition, Group::offer_leadership);
             }
+        }
+    }
+
+    /// Sets how many bytes the log can still take while the disk is full. Without this call, it takes no deletions.
+    pub fn set_reserve(&mut self, bytes: usize) {
+        if let Some(full) = &mut self.cx.full_disk {
+            full.set_reserve(bytes);
         }
     }
 
@@ -788,6 +795,9 @@ impl Driver {
         self.ticks += passed as usize;
         if beat && self.depth() > 0 {
             self.split_at = self.split_at.min(now + tick);
+        }
+        if beat {
+            self.cx.key_deletion_bytes = 0;
         }
         let handled: Vec<_> = if beat { self.groups.keys().collect() } else { self.ticking.to_vec() };
         let ticks = self.ticks;

@@ -3,7 +3,7 @@
 //! **Rule.** A replica whose disk is full accepts no entries except empty ones, which new leaders start with. It still
 //! reports how far its log matches, learns the commit index, votes, and serves reads; and every heartbeat response says
 //! that its disk is full. A leader accepts proposals only if its own disk and those of a majority have free space;
-//! earlier proposals continue.
+//! earlier proposals continue. `deletions` has the one exception.
 //!
 //! **Takeover entries** are proposals that an earlier leader accepted before it knew that the disks were full. A new
 //! leader must commit them before it can serve reads. So if a majority is full, the new leader marks them, and a full
@@ -18,6 +18,7 @@
 
 use std::time::Duration;
 
+use super::deletions::KEPT_BY_DATASETS_BYTES;
 use super::leader::LeaderState;
 use super::replicas::Replicas;
 use super::{Group, GroupContext};
@@ -28,8 +29,8 @@ use crate::time::Timestamp;
 /// For this long after its disk became full, a leader tells proposers to ask again while it looks for a successor;
 /// after that it reports the full disk. Shorter than the timeout of a client.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(1);
-/// Bytes of takeover entries that all replicas of a node together accept on a full disk: half of a store's default
-/// reserve. The rest is for votes and empty entries.
+/// Bytes of marked entries that all replicas of a node together accept on a full disk in any case: half of a store's
+/// default reserve. They accept more only while the store reports enough of its reserve.
 const TAKEOVER_BYTES: usize = 2 * 1024 * 1024;
 
 /// A full disk.
@@ -38,20 +39,36 @@ pub(in crate::replication) struct FullDisk {
     since: Timestamp,
     /// The unused part of [`TAKEOVER_BYTES`].
     left: usize,
+    /// What is left of the log's reserve: the store's last report, less what was accepted since.
+    reserve_bytes: usize,
 }
 
 impl FullDisk {
     pub(in crate::replication) fn since(now: Timestamp) -> Self {
-        Self { since: now, left: TAKEOVER_BYTES }
+        Self { since: now, left: TAKEOVER_BYTES, reserve_bytes: 0 }
+    }
+
+    pub(super) fn reserve_bytes(self) -> usize {
+        self.reserve_bytes
+    }
+
+    pub(in crate::replication) fn set_reserve(&mut self, bytes: usize) {
+        self.reserve_bytes = bytes;
+    }
+
+    pub(super) fn use_reserve(&mut self, bytes: usize) {
+        self.reserve_bytes = self.reserve_bytes.saturating_sub(bytes);
     }
 
     /// Removes the parts of a message that the disk cannot store; returns whether anything is left.
     pub(in crate::replication) fn fit(&mut self, body: &mut Body) -> bool {
         if let Body::Raft(raft) = body
-            && raft.is_takeover()
-            && let Some(left) = self.left.checked_sub(raft.data_bytes())
+            && raft.is_for_full_disk()
+            && let bytes = raft.data_bytes()
+            && (bytes <= self.left || bytes + KEPT_BY_DATASETS_BYTES <= self.reserve_bytes)
         {
-            self.left = left;
+            self.left = self.left.saturating_sub(bytes);
+            self.use_reserve(bytes);
             return true;
         }
         body.strip_data()

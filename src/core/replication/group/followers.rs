@@ -50,6 +50,10 @@ struct FollowerDisk {
     full: bool,
     /// When it was last full.
     full_at: Option<Timestamp>,
+    /// If it is full: what was left of its reserve at the last heartbeat.
+    reserve_bytes: usize,
+    /// The index of the last deletion that it is to store even if it is full: see `deletions`.
+    last_deletion: u64,
 }
 
 impl Followers {
@@ -105,10 +109,26 @@ impl Followers {
         self.lost.contains(&id)
     }
 
-    /// Records the disk status of a heartbeat response.
-    pub(super) fn note_disk(&mut self, id: ReplicaId, full: bool, now: Timestamp) {
+    /// Records the disk status of a heartbeat response. Only a full disk reports its reserve.
+    pub(super) fn note_disk(&mut self, id: ReplicaId, reserve_bytes: Option<usize>, now: Timestamp) {
         let disk = self.disks.entry(id).or_default();
-        *disk = FollowerDisk { full, full_at: full.then_some(now).or(disk.full_at) };
+        disk.full = reserve_bytes.is_some();
+        disk.full_at = disk.full.then_some(now).or(disk.full_at);
+        disk.reserve_bytes = reserve_bytes.unwrap_or(0);
+    }
+
+    pub(super) fn reserve_bytes(&self, id: ReplicaId) -> usize {
+        self.disks.get(&id).map_or(0, |disk| disk.reserve_bytes)
+    }
+
+    pub(super) fn note_deletion(&mut self, id: ReplicaId, index: u64) {
+        if let Some(disk) = self.disks.get_mut(&id) {
+            disk.last_deletion = index;
+        }
+    }
+
+    pub(super) fn last_deletion(&self, id: ReplicaId) -> u64 {
+        self.disks.get(&id).map_or(0, |disk| disk.last_deletion)
     }
 
     pub(super) fn has_full_disk(&self, id: ReplicaId) -> bool {

@@ -210,7 +210,7 @@ impl Group {
                 {
                     lead.followers.note_response(from, message.take_memory_full(), cx.now);
                     if message.kind == RaftKind::HeartbeatResponse {
-                        lead.followers.note_disk(from, std::mem::take(&mut message.reject), cx.now);
+                        lead.followers.note_disk(from, message.take_full_disk(), cx.now);
                     } else if !message.reject && leads_term {
                         lead.followers.end_probing(from, message.index, &mut self.raw);
                     }

@@ -26,7 +26,7 @@
 //! - `persistence`: writes to the disk, and the messages that wait for them;
 //! - `split`: splits the partition, and creates its child;
 //! - `messages`: checks the messages of other replicas;
-//! - `disk_full`, `offers`: leadership and proposals while disks are full;
+//! - `disk_full`, `offers`, `deletions`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;
 //! - `leader`: the state of a leader; `status`: the status for callers; `invariants`: checks all parts.
 
@@ -39,6 +39,7 @@ mod commit_notices;
 mod committed;
 mod contact;
 mod dates;
+mod deletions;
 mod disk_full;
 mod elections;
 mod followers;

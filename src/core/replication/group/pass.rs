@@ -12,7 +12,7 @@
 use raft::{StateRole, eraftpb};
 
 use super::leader::LeaderState;
-use super::{Group, GroupContext, WallClock};
+use super::{FullDisk, Group, GroupContext, WallClock};
 use crate::id::ReplicaId;
 use crate::replication::memory::ReplicaSize;
 use crate::replication::message::{Body, RaftKind};
@@ -149,15 +149,18 @@ impl Group {
                     raft.strip_data();
                 }
                 RaftKind::Append if !self.followers().has_full_disk(to) => {}
-                RaftKind::Append if self.takes_over_on_full_disks(cx) => raft.mark_takeover(),
+                RaftKind::Append if self.takes_over_on_full_disks(cx) || self.lacks_deletion(to) => {
+                    raft.mark_for_full_disk()
+                }
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
                 RaftKind::Vote if raft.term == self.raw.raft.term => {
                     self.election.note_vote_request(&raft, &self.replicas, cx);
                 }
-                RaftKind::HeartbeatResponse => {
-                    raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw);
+                RaftKind::HeartbeatResponse if self.readability.is_halted(&self.raw) => {
+                    raft.set_full_disk(Some(0))
                 }
+                RaftKind::HeartbeatResponse => raft.set_full_disk(cx.full_disk.map(FullDisk::reserve_bytes)),
                 _ => {}
             }
             self.latest_time().tell(&mut raft);

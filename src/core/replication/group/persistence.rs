@@ -237,7 +237,8 @@ impl Group {
         if !self.initialised || self.persistence.is_saving() {
             return;
         }
-        if cx.config.is_large(self.machine.bytes()) {
+        // A batch with a snapshot waits for free space, and all later votes and deletions would wait behind it.
+        if cx.config.is_large(self.machine.bytes()) || cx.is_disk_full() {
             let at = self.raw.store().applied();
             self.persistence.snapshot_bytes = self.machine.bytes();
             self.persistence.saving = Some(self.persistence.save(

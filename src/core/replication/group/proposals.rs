@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::eraftpb::{self, EntryType};
 
+use super::deletions::Deletion;
 use super::disk_full::ProposalsPaused;
 use super::leader::LeaderState;
 use super::leases::{ClientWrite, awaited_key};
@@ -85,6 +86,10 @@ impl Proposals {
     /// Number of proposals that are not in the log yet.
     pub(super) fn queued(&self) -> usize {
         self.queued.len()
+    }
+
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queued_bytes
     }
 
     /// Whether a queued or pending proposal may change this key.
@@ -268,13 +273,16 @@ impl Group {
         if self.raw.raft.lead_transferee.is_some() || self.lead.as_mut().is_some_and(is_splitting) {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
         }
-        match self.proposals_paused(cx) {
-            None => {}
+        let deletion_on_full_disks = match self.proposals_paused(cx) {
+            None => None,
             Some(ProposalsPaused::AskAgain) => {
                 return cx.refuse(request, Refusal::NotLeader { leader: None });
             }
-            Some(ProposalsPaused::Full) => return cx.refuse(request, Refusal::StorageFull),
-        }
+            Some(ProposalsPaused::Full) => match Deletion::of(&write.operation) {
+                None => return cx.refuse(request, Refusal::StorageFull),
+                deletion => deletion,
+            },
+        };
         let write = match &mut self.lead {
             Some(lead) => lead.waits.prefix_leases.hold(write),
             None => Some(write),
@@ -317,7 +325,15 @@ impl Group {
             return cx.refuse(request, Refusal::Overloaded);
         }
         self.raise_before_grant(&operation, cx);
-        if let Err(refusal) = self.enqueue(Some(request), origin, operation, cx) {
+        let enqueued = match deletion_on_full_disks {
+            None => self.enqueue(Some(request), origin, operation, cx),
+            Some(deletion) => self.admit_deletion(deletion, &operation, cx).and_then(|followers| {
+                self.enqueue(Some(request), origin, operation, cx)?;
+                self.send_deletion_to(&followers);
+                Ok(())
+            }),
+        };
+        if let Err(refusal) = enqueued {
             cx.refuse(request, refusal);
         }
     }

@@ -7,6 +7,8 @@ use super::{P, cluster_with, is_written};
 use crate::id::{NodeId, PartitionId};
 use crate::replication::{DriverConfig, Outcome, Refusal, Role};
 use crate::seeds::seeds;
+use crate::state_machine::logged::Change;
+use crate::state_machine::{Operation, Part};
 
 /// Longer than any possible sequence of leadership transfers takes.
 const LONG: Duration = Duration::from_secs(30);
@@ -245,4 +247,140 @@ fn a_new_leader_on_full_disks_serves_reads_despite_takeover_entries() {
         assert!(is_read(&mut sim, P, b"key"), "seed {seed}");
         assert_eq!(put(&mut sim, P, b"key"), Outcome::Refused(Refusal::StorageFull));
     }
+}
+
+const KIB: usize = 1024;
+
+/// Three full disks with so many KiB left of their reserves. The first node leads.
+fn with_reserves(seed: u64, reserves: [usize; 3]) -> (Sim, Vec<NodeId>) {
+    let (mut sim, nodes) = durable(seed, 1);
+    assert!(is_written(Some(&put(&mut sim, P, b"key"))));
+    for at in [1, 2, 0] {
+        fill_to_reserve(&mut sim, nodes[at], reserves[at]);
+    }
+    assert_eq!(sim.leader(P), Some(nodes[0]));
+    (sim, nodes)
+}
+
+fn fill_to_reserve(sim: &mut Sim, node: NodeId, kibibytes: usize) {
+    sim.driver(node).set_full(true);
+    sim.driver(node).set_reserve(kibibytes * KIB);
+    sim.run(ms(600));
+}
+
+fn delete_key() -> Operation {
+    Operation::Delete { key: b"untracked".to_vec() }
+}
+
+fn delete_dataset() -> Operation {
+    Operation::RemoveDataset { name: b"dataset".to_vec(), id: None }
+}
+
+/// Whether an operation is applied. Otherwise it must have been refused because of the disks.
+fn is_applied(sim: &mut Sim, operation: Operation) -> bool {
+    let request = sim.propose(sim.leader(P).unwrap(), P, operation);
+    sim.run_while(ms(3000), |sim| !sim.outcomes.contains_key(&request));
+    match &sim.outcomes[&request] {
+        Outcome::Reply(_) => true,
+        Outcome::Refused(Refusal::StorageFull) => false,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn full_disks_take_a_deletion_if_the_leader_and_a_majority_have_enough_reserve() {
+    // A disk that hangs and a node of 0.2.0 report no reserve.
+    for (seed, (reserves, keys, datasets)) in (0..).zip([
+        ([3000, 3000, 3000], true, true),
+        ([3000, 0, 3000], true, true),
+        ([3000, 1000, 1000], false, true),
+        ([1000, 3000, 3000], false, true),
+        ([3000, 500, 0], false, false),
+        ([500, 3000, 3000], false, false),
+    ]) {
+        let (mut sim, _) = with_reserves(seed, reserves);
+        assert_eq!(is_applied(&mut sim, delete_key()), keys, "{reserves:?}");
+        assert_eq!(is_applied(&mut sim, delete_dataset()), datasets, "{reserves:?}");
+        assert_eq!(put(&mut sim, P, b"key"), Outcome::Refused(Refusal::StorageFull));
+        assert!(is_read(&mut sim, P, b"key"));
+    }
+}
+
+#[test]
+fn full_disks_take_a_transaction_only_if_it_does_nothing_but_delete() {
+    let (mut sim, _) = with_reserves(1, [3000; 3]);
+    let transaction = |second| {
+        let changes = vec![(b"a"[..].into(), Change::Delete { token: None }), (b"b"[..].into(), second)];
+        Operation::Transact { part: Part { conditions: Vec::new(), changes } }
+    };
+    assert!(is_applied(&mut sim, transaction(Change::Delete { token: None })));
+    assert!(!is_applied(&mut sim, transaction(Change::Put { value: vec![1], ttl_ms: None, token: None })));
+}
+
+#[test]
+fn a_deletion_commits_behind_writes_that_the_full_followers_have_refused() {
+    for seed in seeds(5) {
+        let (mut sim, nodes) = durable(seed, 1);
+        for node in &nodes[1..] {
+            sim.driver(*node).set_full(true);
+            sim.driver(*node).set_reserve(3000 * KIB);
+        }
+        // The leader does not know it yet.
+        let unfinished = sim.put(nodes[0], P, b"key", &vec![7; 300 * KIB]);
+        sim.run(ms(1000 + seed % 400));
+        assert_eq!(sim.outcomes.get(&unfinished), None);
+        assert!(is_applied(&mut sim, delete_dataset()));
+        assert!(is_written(sim.outcomes.get(&unfinished)));
+    }
+}
+
+#[test]
+fn a_follower_that_is_far_behind_spends_no_reserve_on_a_deletion() {
+    let (mut sim, nodes) = durable(1, 1);
+    fill_to_reserve(&mut sim, nodes[2], 3000);
+    for key in 0..3 {
+        let request = sim.put(nodes[0], P, &[key], &vec![7; 500 * KIB]);
+        sim.run_while(ms(1000), |sim| !is_written(sim.outcomes.get(&request)));
+    }
+    fill_to_reserve(&mut sim, nodes[1], 3000);
+    let applied = |sim: &Sim| sim.status(nodes[2], P).unwrap().applied;
+    let before = applied(&sim);
+    assert!(is_applied(&mut sim, delete_dataset()));
+    sim.run(ms(2000));
+    assert_eq!(applied(&sim), before);
+
+    // It catches up when no other follower can store the deletion.
+    sim.crash(nodes[1]);
+    sim.run(ms(100));
+    assert!(is_applied(&mut sim, delete_dataset()));
+}
+
+#[test]
+fn a_flood_of_deleted_keys_leaves_room_to_delete_a_dataset() {
+    let (mut sim, nodes) = durable(1, 1);
+    // Only the followers are full, so the leader knows the reserves only from their reports.
+    for node in &nodes[1..] {
+        fill_to_reserve(&mut sim, *node, 3000);
+    }
+    let mut requests = Vec::new();
+    for _ in 0..30 {
+        requests.extend((0..100).map(|_| sim.propose(nodes[0], P, Operation::Delete { key: vec![7; 4000] })));
+        sim.run(ms(400));
+    }
+    let outcomes =
+        |wanted: fn(&Outcome) -> bool| requests.iter().filter(|it| wanted(&sim.outcomes[it])).count();
+    let deleted_kibibytes = outcomes(|it| matches!(it, Outcome::Reply(_))) * 4000 / KIB;
+    assert!((800..1300).contains(&deleted_kibibytes), "{deleted_kibibytes}");
+    assert!(outcomes(|it| *it == Outcome::Refused(Refusal::Overloaded)) > 0);
+    assert!(!is_applied(&mut sim, Operation::Delete { key: vec![7; 4000] }));
+    assert!(is_applied(&mut sim, delete_dataset()));
+}
+
+#[test]
+fn a_snapshot_for_a_full_disk_holds_up_no_batch() {
+    let (mut sim, nodes) = with_reserves(1, [3000; 3]);
+    sim.driver(nodes[0]).persist_snapshot(P);
+    sim.settle(nodes[0]);
+    sim.run(ms(600));
+    assert_eq!(sim.counts.get("saved snapshots"), Some(&1));
 }

@@ -125,3 +125,24 @@ async fn a_damaged_store_is_refused_on_a_full_disk_and_left_unchanged() {
     let (_store, recovered) = open().unwrap();
     assert_eq!(recovered.stored.replicas.values().filter(|replica| replica.damaged).count(), 1);
 }
+
+#[tokio::test]
+async fn a_full_store_reports_its_reserve_also_after_a_start_with_shorter_segments() {
+    const MIB: u64 = 1024 * 1024;
+    let (disk, dir) = in_memory();
+    let config = StoreConfig { reserve_bytes: MIB, ..StoreConfig::default() };
+    let (store, _) = Store::open(&dir, SWARM, config.clone(), |_| {}).unwrap();
+    store.submit(1, vec![append(3, 1, 5000)]).unwrap();
+    store.close().await.unwrap();
+    drop(store);
+
+    disk.set_capacity(Some(disk.used()));
+    let config = StoreConfig { segment_bytes: 16 * 1024, reserve_bytes: 2 * MIB, ..config };
+    let (store, _) = Store::open(&dir, SWARM, config, |_| {}).unwrap();
+    while !matches!(store.next_event().await, Event::Full) {}
+    let before = store.stats().reserve_bytes;
+    assert!(before > MIB / 2, "{before}");
+    store.submit(1, vec![append(3, 5001, 5000)]).unwrap();
+    assert!(store.stats().reserve_bytes < before - 50_000);
+    persisted(&store, 1).await;
+}

@@ -1,4 +1,5 @@
-//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike.
+//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike, except that a
+//! full disk takes deletions.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,6 +57,12 @@ impl JoinedSwarm {
     /// The disk is full, or has free space again.
     pub(crate) fn set_full(&mut self, full: bool) {
         self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
+    }
+
+    /// Notes how many bytes the log can still take on a full disk.
+    pub(crate) fn set_reserve(&mut self, bytes: u64) {
+        let bytes = if self.disk.stalled { 0 } else { bytes };
+        self.driver.set_reserve(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
     /// The disk has stalled, or works again.

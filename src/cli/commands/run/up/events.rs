@@ -33,7 +33,7 @@ const DISK_HANGS: &str =
 const WITHOUT_DATA: &str =
     "this node holds no data, and may end at any time. With --weight 1 or more it takes a share.";
 const DISK_FULL: &str = "disk full: other nodes accept writes if they are a majority, and reads continue. \
-    Free space on this disk.";
+    Free space on this disk, or delete datasets.";
 const MEMORY_FULL: &str = "memory full: refuses writes that need more, but reads, deletes and locks continue. \
     Delete keys, add a node, or raise --memory-limit.";
 
