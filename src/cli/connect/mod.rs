@@ -387,7 +387,9 @@ impl From<Error> for Failure {
                 (Code::Failed, "nothing was changed. Try again later or with a longer --timeout.")
             }
             Error::Split => (Code::Failed, "begin again when `roundtable grow` has ended"),
-            Error::StorageFull => (Code::Failed, "not written. Free space there and retry."),
+            Error::StorageFull => {
+                (Code::Failed, "not written. Follow the advice of that command, and retry.")
+            }
             Error::MemoryFull => (
                 Code::Failed,
                 "delete keys, add a node, or start nodes with a higher --memory-limit (`roundtable members` shows which are full, and `roundtable status` there what fills them)",

@@ -46,10 +46,11 @@ pub enum Error {
     /// of recent writers is full, which the client logs. Not applied.
     #[error("overloaded: the swarm gets more requests than it can take")]
     Overloaded,
-    /// Too many of the key's replicas have a disk that is full or hangs. Not applied. Reads still work, and
-    /// on full disks so do a bounded number of deletions.
+    /// Too many of the key's replicas have a disk that is full or hangs, or a data directory that was deleted or moved.
+    /// Not applied. Reads still work, and on full disks so do a bounded number of deletions.
     #[error(
-        "storage full: too many of the key's replicas have a disk that is full or hangs (`roundtable members` names them)"
+        "storage full: too many of the key's replicas have a disk that is full or hangs, or a data directory that \
+         was moved (`roundtable members` names them)"
     )]
     StorageFull,
     /// A node with a replica of the key's partition has reached its memory limit. Not applied. Reads, deletes, locks,

@@ -43,7 +43,7 @@ pub enum ProblemKind {
     Differing,
     /// Datasets have a block that no running member holds.
     LostDataset,
-    /// The disk of a member is full or hangs.
+    /// The disk of a member is full or hangs, or its data directory is gone.
     Disk,
     /// A member has reached its memory limit.
     Memory,
@@ -262,6 +262,16 @@ impl Checkup {
 
     fn disk(&self, status: &NodeStatus) -> Option<Problem> {
         let node = refuses_writes(status).then_some(status.node)?;
+        if let Some(path) = status.storage.as_ref().and_then(|storage| storage.displaced_from()) {
+            let text = format!(
+                "the data directory of {} was deleted or moved, so that node stores no writes",
+                name(node)
+            );
+            let advice = format!(
+                "move it back to {path}, or save the keys with `roundtable backup FILE` before you stop the node"
+            );
+            return Some(Problem::new(ProblemKind::Disk, text, &advice).on([node]));
+        }
         let (state, advice) = match self.hangs.get(&node) {
             Some(false) => ("is full", "free space there, or delete datasets"),
             Some(true) => ("hangs", "check the disk and the kernel's log there"),

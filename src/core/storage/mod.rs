@@ -138,6 +138,8 @@ pub struct StoreStats {
     pub log_growth_bytes: u64,
     /// Bytes that the log can take without free space, after the waiting batches. 0 while a write can't proceed.
     pub reserve_bytes: u64,
+    /// Whether the directory was deleted or moved.
+    pub is_displaced: bool,
 }
 
 /// Why a store could not be opened.

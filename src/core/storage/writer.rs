@@ -601,6 +601,7 @@ impl LogWriter {
             snapshot_bytes,
             log_growth_bytes: (2 * snapshot_bytes).min(self.config.most_log_bytes).saturating_sub(log_bytes),
             reserve_bytes: if self.is_displaced { 0 } else { self.reserve_bytes() },
+            is_displaced: self.is_displaced,
             ..self.stats
         }
     }

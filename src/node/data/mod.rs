@@ -746,14 +746,18 @@ impl Data {
         let stats = self.store.as_ref().map_or_default(Store::stats);
         // Clients have other working directories.
         let path = std::path::absolute(self.dir.path()).unwrap_or_else(|_| self.dir.path().to_owned());
-        StorageStatus {
+        let mut status = StorageStatus {
             path: path.display().to_string(),
             full: self.full,
             fsyncs: stats.fsyncs,
             bytes_written: stats.bytes_written,
             log_bytes: stats.log_bytes,
             snapshot_bytes: stats.snapshot_bytes,
+        };
+        if stats.is_displaced {
+            status.set_displaced();
         }
+        status
     }
 
     /// Waits until everything is on the disk, unless that hangs.

@@ -218,6 +218,7 @@ impl WithoutQuorum {
 
 fn storage_text(storage: &StorageStatus, hangs: bool) -> String {
     let full = match storage.full {
+        true if storage.displaced_from().is_some() => "; MISSING: refuses writes, serves reads",
         true if hangs => "; HANGS: refuses writes, serves reads",
         true => "; FULL: refuses writes, serves reads",
         false => "",
@@ -236,11 +237,16 @@ struct StorageJson {
     #[serde(flatten)]
     storage: StorageStatus,
     hangs: bool,
+    missing: bool,
 }
 
-/// A node reports a disk that hangs as full; JSON tells the two apart.
+/// A node reports a disk that hangs as full; JSON tells the two apart. A missing directory also counts as full, because
+/// alerts rely on that field.
 fn storage_json(storage: &StorageStatus, hangs: bool) -> StorageJson {
-    StorageJson { storage: StorageStatus { full: storage.full && !hangs, ..storage.clone() }, hangs }
+    let displaced_from = storage.displaced_from();
+    let path = displaced_from.unwrap_or(&storage.path).to_owned();
+    let storage = StorageStatus { path, full: storage.full && !hangs, ..storage.clone() };
+    StorageJson { storage, hangs, missing: displaced_from.is_some() }
 }
 
 fn status_text(

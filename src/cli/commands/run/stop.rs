@@ -93,7 +93,7 @@ impl Command for Stop {
             return Ok(());
         }
         let again = match before.storage.filter(|_| session.local_nodes().contains(&node)) {
-            Some(storage) if Path::new(&storage.path).is_absolute() => {
+            Some(storage) if Path::new(&storage.path).is_absolute() && storage.displaced_from().is_none() => {
                 format!("{} starts it again", how_to_start(Path::new(&storage.path)))
             }
             _ => "where it ran, `roundtable up` starts it again, with --data-dir if it had one".to_owned(),

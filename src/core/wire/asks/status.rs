@@ -92,9 +92,9 @@ pub struct MemoryStatus {
 /// Data directory of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct StorageStatus {
-    /// Its path.
+    /// Its path. If the directory is no longer there, ` (deleted or moved)` follows.
     pub path: String,
-    /// Whether the disk is full or hangs: the node refuses writes, but answers reads.
+    /// Whether the disk is full or hangs, or the directory is gone: the node refuses writes, but answers reads.
     pub full: bool,
     /// Number of syncs since the start.
     pub fsyncs: u64,
@@ -104,6 +104,23 @@ pub struct StorageStatus {
     pub log_bytes: u64,
     /// Size of the partitions' snapshots, in bytes.
     pub snapshot_bytes: u64,
+}
+
+/// Follows the path of a directory that is gone. Released clients can decode no further field, but they show this text.
+const DISPLACED: &str = " (deleted or moved)";
+
+#[doc(hidden)]
+impl StorageStatus {
+    /// Marks the directory as deleted or moved.
+    pub fn set_displaced(&mut self) {
+        self.full = true;
+        self.path.push_str(DISPLACED);
+    }
+
+    /// Where the directory was, if it has been deleted or moved.
+    pub fn displaced_from(&self) -> Option<&str> {
+        self.path.strip_suffix(DISPLACED).filter(|_| self.full)
+    }
 }
 
 /// A replica as its node sees it.

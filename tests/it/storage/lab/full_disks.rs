@@ -46,11 +46,23 @@ fn a_node_whose_directory_is_gone_acknowledges_no_write_and_still_gives_a_backup
     fs::rename(lab.data_dir(0), lab.file("moved")).expect("a directory");
     assert_ne!(lab.cli(0, &["put", "second", "2", "--timeout", "2s"]).code, Some(0));
     lab.says(0, "was deleted or moved");
+    lab.says(0, "the data directory is gone");
+    let refused = lab.cli(0, &["del", "first"]);
+    assert!(refused.err.contains("was moved") && refused.err.contains("not written"), "{refused:?}");
+    for command in ["status", "members"] {
+        let said = lab.cli(0, &[command]).out;
+        let advice = format!("move it back to {}, or", lab.data_dir(0).display());
+        assert!(said.contains(&advice) && !said.contains("free space") && !said.contains("FULL"), "{said}");
+    }
+    let storage = |lab: &Lab| lab.json(0, &["status"]).expect("a status")["storage"].clone();
+    assert_eq!(storage(&lab)["missing"], true);
+    assert_eq!(storage(&lab)["path"].as_str(), lab.data_dir(0).to_str());
     lab.script(0, r#""$0" backup saved.rtb && "$0" export --from saved.rtb | grep first"#);
 
     fs::rename(lab.file("moved"), lab.data_dir(0)).expect("a directory");
     lab.says(0, "writes continue");
     lab.put(0, "third", "3");
+    assert_eq!(storage(&lab)["missing"], false);
     lab.kill(0);
     lab.up_durable_with(0, &[]);
     lab.ready(0);

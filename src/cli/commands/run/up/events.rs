@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
@@ -34,6 +35,8 @@ const WITHOUT_DATA: &str =
     "this node holds no data, and may end at any time. With --weight 1 or more it takes a share.";
 const DISK_FULL: &str = "disk full: other nodes accept writes if they are a majority, and reads continue. \
     Free space on this disk, or delete datasets.";
+const DIRECTORY_GONE: &str = "the data directory is gone: other nodes accept writes if they are a majority, and reads \
+    continue. Move it back.";
 const MEMORY_FULL: &str = "memory full: refuses writes that need more, but reads, deletes and locks continue. \
     Delete keys, add a node, or raise --memory-limit.";
 
@@ -47,6 +50,7 @@ pub(crate) struct EventPrinter {
     has_exact_addresses: bool,
     /// Whether the user has said how many new nodes must meet.
     has_expect: bool,
+    data_dir: Option<PathBuf>,
     /// The member of which the previous event said that it has stopped.
     stopped: Cell<Option<NodeId>>,
 }
@@ -59,6 +63,7 @@ impl EventPrinter {
             is_on_network,
             has_exact_addresses,
             has_expect: true,
+            data_dir: None,
             stopped: Cell::new(None),
         }
     }
@@ -66,6 +71,11 @@ impl EventPrinter {
     /// The same for a node with or without `--expect`.
     pub(crate) fn expecting(self, has_expect: bool) -> Self {
         Self { has_expect, ..self }
+    }
+
+    /// The same for a node with this data directory.
+    pub(crate) fn storing_in(self, data_dir: Option<&Path>) -> Self {
+        Self { data_dir: data_dir.map(Path::to_owned), ..self }
     }
 
     /// Prints an event, and tells systemd if it changes the node's state.
@@ -185,6 +195,11 @@ impl EventPrinter {
                 units::ranges(partitions)
             ),
             NodeEvent::StorageFinding { finding } => format!("disk: {finding}"),
+            NodeEvent::StorageFull
+                if self.data_dir.as_ref().is_some_and(|path| matches!(path.try_exists(), Ok(false))) =>
+            {
+                DIRECTORY_GONE.to_owned()
+            }
             NodeEvent::StorageFull => DISK_FULL.to_owned(),
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
             NodeEvent::StorageHangs => DISK_HANGS.to_owned(),
