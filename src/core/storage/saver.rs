@@ -24,6 +24,8 @@ use crate::vec_map::VecMap;
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// Bytes encoded at a time.
 const PIECE_BYTES: usize = 256 * 1024;
+/// An attempt that fails within this many pieces costs little, so the pause after it doesn't grow.
+const CHEAP_PIECES: usize = 8;
 
 /// The snapshots that are written beside the log.
 #[derive(Debug, Default)]
@@ -77,7 +79,7 @@ pub(super) struct Saver {
     pub(super) path: PathBuf,
     /// Distinguishes the next file from all others.
     pub(super) sequence: u64,
-    /// The first pause on a full disk. Each further one is twice as long.
+    /// The first pause on a full disk. It doubles after each costly attempt.
     pub(super) retry_after: Duration,
 }
 
@@ -129,23 +131,25 @@ impl Saver {
     fn save(&mut self, snapshot: &LargeSnapshot) -> io::Result<()> {
         let mut backoff = Backoff::new(self.retry_after, MAX_PAUSE);
         while self.is_needed(snapshot.id) {
-            match self.write(snapshot) {
+            let mut pieces = 0;
+            match self.write(snapshot, &mut pieces) {
                 Ok(()) => break,
                 Err(WriteError::Failed(error)) if !self.is_displaced() => return Err(error),
-                Err(_) => {
-                    self.wait_for_space(snapshot.id, backoff.advance());
-                }
+                Err(_) if pieces <= CHEAP_PIECES => self.wait_for_space(snapshot.id, self.retry_after),
+                Err(_) => self.wait_for_space(snapshot.id, backoff.advance()),
             }
         }
         self.shared.change_full(|state| state.saves.full = false);
         Ok(())
     }
 
-    fn write(&mut self, snapshot: &LargeSnapshot) -> Result<(), WriteError> {
+    /// Counts in `pieces` how far it gets.
+    fn write(&mut self, snapshot: &LargeSnapshot, pieces: &mut usize) -> Result<(), WriteError> {
         let LargeSnapshot { id, partition, replica, index, term, .. } = *snapshot;
         let description = StateDescription { partition, replica, index, term, header: &snapshot.header };
         let mut rest = snapshot.state.clone();
         let next = || {
+            *pieces += 1;
             let goes_on = !rest.is_finished() && self.is_needed(id);
             goes_on.then(|| Cow::Owned(rest.next_piece(PIECE_BYTES)))
         };
@@ -169,18 +173,14 @@ impl Saver {
         Ok(())
     }
 
-    /// Waits before the next attempt to write to a full disk. The wait ends early if the log finds space again.
+    /// Waits before the next attempt to write to a full disk.
     fn wait_for_space(&self, id: u64, pause: Duration) {
-        let mut log_was_full = false;
-        self.shared.change_full(|state| {
-            state.saves.full = true;
-            log_was_full = state.full;
-        });
+        self.shared.change_full(|state| state.saves.full = true);
         let state = self.shared.state();
-        let waits = self.shared.work_of_saver.wait_timeout_while(state, pause, |state| {
-            let has_space_again = log_was_full && !state.full;
-            state.is_open() && state.saves.current == Some(id) && !has_space_again
-        });
+        let waits = self
+            .shared
+            .work_of_saver
+            .wait_timeout_while(state, pause, |state| state.is_open() && state.saves.current == Some(id));
         drop(waits.unwrap_or_else(PoisonError::into_inner));
     }
 }

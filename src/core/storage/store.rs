@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use super::format::SnapshotFile;
+use super::margin::space_at;
 use super::saver::{SaveQueue, Saver};
 use super::segment::WriteError;
 use super::writer::{Batch, LogWriter, OpenedLog};
@@ -33,6 +34,8 @@ const RECORD_BYTES: usize = 4 * 1024 * 1024;
 const BATCH_BYTES: usize = 64 * 1024 * 1024;
 /// A large snapshot is written again after this many times the pause between other attempts to write to a full disk.
 const SAVE_RETRY_FACTOR: u32 = 10;
+/// With less free space, a snapshot may not fit by the time that it is written.
+const SHORT_SPACE_BYTES: u64 = 16 * 1024 * 1024;
 /// Estimated size of a write without its data, in bytes.
 const WRITE_OVERHEAD_BYTES: usize = 64;
 /// Estimated size of an entry without its data, in bytes.
@@ -112,8 +115,9 @@ pub(super) struct StoreState {
     /// Batches and bytes that are submitted but not persisted, including those being written.
     waiting: usize,
     waiting_bytes: usize,
-    /// Whether the log finds the disk full.
-    pub(super) full: bool,
+    full: bool,
+    /// See [`Store::is_short_of_space`].
+    is_short_of_space: bool,
     failed: Option<Arc<io::Error>>,
     stats: StoreStats,
     /// See [`Store::take_longest_sync`].
@@ -223,7 +227,8 @@ impl Store {
             event: Notify::new(),
             ended: Notify::new(),
         });
-        let worker = WriterThread { shared: Arc::clone(&shared), writer, config: config.clone() };
+        let worker =
+            WriterThread { shared: Arc::clone(&shared), writer, config: config.clone(), path: path.clone() };
         let thread = std::thread::Builder::new()
             .name("storage".to_owned())
             .spawn(move || worker.run())
@@ -300,10 +305,10 @@ impl Store {
         }
     }
 
-    /// Whether a large snapshot waits for free space.
-    #[cfg(test)]
-    pub(super) fn waits_to_save(&self) -> bool {
-        self.shared.state().saves.full
+    /// Whether the disk was nearly full at the last [`Event::SnapshotNeeded`]. Then [save](Self::save) even a small
+    /// snapshot: as part of a batch it could wait for space, and all later votes and deletions would wait behind it.
+    pub fn is_short_of_space(&self) -> bool {
+        self.shared.state().is_short_of_space
     }
 
     /// Whether the store accepts another batch, of any size.
@@ -448,6 +453,8 @@ struct WriterThread {
     shared: Arc<SharedStore>,
     writer: LogWriter,
     config: StoreConfig,
+    /// The swarm's directory.
+    path: PathBuf,
 }
 
 /// Reports the end of the thread, even after a panic.
@@ -607,11 +614,7 @@ impl WriterThread {
     }
 
     fn set_full(&self, full: bool) {
-        self.shared.change_full(|state| {
-            if std::mem::replace(&mut state.full, full) && !full {
-                self.shared.work_of_saver.notify_one();
-            }
-        });
+        self.shared.change_full(|state| state.full = full);
     }
 
     /// One step of background work; returns whether there is more.
@@ -639,20 +642,24 @@ impl WriterThread {
             Err(WriteError::Full(_)) => self.set_full(true),
             Ok(()) => {}
         }
+        self.shared.state().stats = self.writer.stats();
         // After a large delete, the log is too long although nobody writes.
         self.request_snapshots();
         Ok(more)
     }
 
-    /// Call it after [`maintain`](Self::maintain): the node must know of a full disk before it answers the request.
+    /// Call it after [`maintain`](Self::maintain), which finds out whether the disk is full.
     fn request_snapshots(&mut self) {
         let requested = self.writer.request_snapshots();
-        let mut state = self.shared.state();
-        state.stats = self.writer.stats();
-        if !requested.is_empty() {
-            state.pending.requested.extend(requested);
-            self.shared.event.notify_one();
+        if requested.is_empty() {
+            return;
         }
+        let is_short = space_at(&self.path).is_some_and(|space| space.free_bytes < SHORT_SPACE_BYTES);
+        let mut state = self.shared.state();
+        state.is_short_of_space = is_short || state.full;
+        state.pending.requested.extend(requested);
+        drop(state);
+        self.shared.event.notify_one();
     }
 
     fn end(&mut self) -> io::Result<()> {

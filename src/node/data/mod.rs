@@ -731,6 +731,11 @@ impl Data {
         self.store.as_ref().filter(|_| self.full).map_or(0, |store| store.stats().reserve_bytes)
     }
 
+    /// See [`Store::is_short_of_space`].
+    pub(super) fn is_short_of_space(&self) -> bool {
+        self.store.as_ref().is_some_and(Store::is_short_of_space)
+    }
+
     /// A partition of which the store needs a snapshot; one at a time, since each takes time.
     pub(super) fn wanted(&mut self) -> Option<PartitionId> {
         if self.can_accept() { self.wanted.pop_first() } else { None }

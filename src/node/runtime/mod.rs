@@ -293,9 +293,7 @@ impl Runtime {
             }
             self.notice_sleep().await;
             let now = self.handle_inputs(&mut inputs, takes_in);
-            if let Some(partition) = self.data.as_mut().and_then(Data::wanted) {
-                self.core.persist_snapshot(partition);
-            }
+            self.write_wanted_snapshot();
             if self.core.next_deadline(now) <= now {
                 let now = self.clock.now();
                 self.core.note_date(Clock::unix_ms(), now);
@@ -380,6 +378,15 @@ impl Runtime {
             }
         }
         broken
+    }
+
+    fn write_wanted_snapshot(&mut self) {
+        let Some(data) = &mut self.data else { return };
+        let Some(partition) = data.wanted() else { return };
+        match self.core.serving() {
+            Some(swarm) if data.is_short_of_space() => swarm.save_snapshot(partition),
+            _ => self.core.persist_snapshot(partition),
+        }
     }
 
     fn disk_event(&mut self, event: &storage::Event) -> Result<(), String> {

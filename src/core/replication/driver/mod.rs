@@ -31,7 +31,7 @@ use crate::vec_map::VecMap;
 const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
 /// Interval at which the commit indexes are saved that no later entry has taken to the disk.
 const SAVE_COMMITS: Duration = Duration::from_secs(5);
-/// Bytes of snapshots that replace larger ones at one heartbeat: other writes wait for them. Each counts as an eighth of
+/// Bytes of snapshots that replace larger ones at one heartbeat: they share the disk with the log. Each counts as an eighth of
 /// this or more, for its sync.
 const SHRUNK_BYTES_PER_BEAT: usize = 1024 * 1024;
 
@@ -182,6 +182,13 @@ impl Driver {
     pub fn persist_snapshot(&mut self, partition: PartitionId) {
         if let Some(group) = self.groups.get_mut(partition) {
             group.persist_again(&mut self.cx);
+        }
+    }
+
+    /// [`persist_snapshot`](Self::persist_snapshot) for a disk that may be full: no batch waits for the snapshot.
+    pub fn save_snapshot(&mut self, partition: PartitionId) {
+        if let Some(group) = self.groups.get_mut(partition) {
+            group.save_again(&mut self.cx);
         }
     }
 
@@ -831,7 +838,8 @@ impl Driver {
                 && let Some(bytes) = group.smaller_snapshot()
             {
                 left = left.saturating_sub(bytes.max(SHRUNK_BYTES_PER_BEAT / 8));
-                group.persist_again(&mut self.cx);
+                // The deletions may be an attempt to free a disk that this node has not found full yet.
+                group.save_again(&mut self.cx);
             }
         }
     }

@@ -234,11 +234,19 @@ impl Group {
     /// Persists the current state, and again the entries that are not applied yet: all earlier writes can then be
     /// deleted.
     pub(in crate::replication) fn persist_again(&mut self, cx: &mut GroupContext) {
+        self.write_again(cx.config.is_large(self.machine.bytes()), cx);
+    }
+
+    /// [`persist_again`](Self::persist_again) for a disk that may be full: no batch waits for the snapshot.
+    pub(in crate::replication) fn save_again(&mut self, cx: &mut GroupContext) {
+        self.write_again(cx.config.durable, cx);
+    }
+
+    fn write_again(&mut self, is_saved_separately: bool, cx: &mut GroupContext) {
         if !self.initialised || self.persistence.is_saving() {
             return;
         }
-        // A batch with a snapshot waits for free space, and all later votes and deletions would wait behind it.
-        if cx.config.is_large(self.machine.bytes()) || cx.is_disk_full() {
+        if is_saved_separately {
             let at = self.raw.store().applied();
             self.persistence.snapshot_bytes = self.machine.bytes();
             self.persistence.saving = Some(self.persistence.save(

@@ -379,7 +379,7 @@ fn a_flood_of_deleted_keys_leaves_room_to_delete_a_dataset() {
 #[test]
 fn a_snapshot_for_a_full_disk_holds_up_no_batch() {
     let (mut sim, nodes) = with_reserves(1, [3000; 3]);
-    sim.driver(nodes[0]).persist_snapshot(P);
+    sim.driver(nodes[0]).save_snapshot(P);
     sim.settle(nodes[0]);
     sim.run(ms(600));
     assert_eq!(sim.counts.get("saved snapshots"), Some(&1));

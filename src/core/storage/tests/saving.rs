@@ -137,24 +137,3 @@ async fn the_log_goes_on_while_a_snapshot_waits_for_free_space() {
         }
     }
 }
-
-#[tokio::test]
-async fn a_snapshot_is_written_as_soon_as_the_log_finds_space_again() {
-    let (disk, dir) = in_memory();
-    // The snapshot's own next attempt would come after a minute, and the log's comes with the next batch.
-    let config = StoreConfig { retry_after: Duration::from_secs(60), reserve_bytes: 64 * 1024, ..small() };
-    let (store, _) = Store::open(&dir, SWARM, config, |_| {}).unwrap();
-    store.submit(1, vec![append(3, 1, 12)]).unwrap();
-    persisted(&store, 1).await;
-    disk.set_capacity(Some(disk.used()));
-    store.submit(2, vec![append(3, 13, 1)]).unwrap();
-    while !matches!(store.next_event().await, Event::Full) {}
-    store.save(large(1, 3, 1000));
-    while !store.waits_to_save() {
-        tokio::task::yield_now().await;
-    }
-    disk.set_capacity(None);
-    store.submit(3, vec![append(3, 14, 1)]).unwrap();
-    let saved = async { while !matches!(store.next_event().await, Event::Saved(1)) {} };
-    tokio::time::timeout(Duration::from_secs(30), saved).await.unwrap();
-}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use crate::protocol::{NodeEvent, Output};
+use roundtable_core::id::PartitionId;
 use roundtable_core::replication::Driver;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Refusal;
@@ -63,6 +64,11 @@ impl JoinedSwarm {
     pub(crate) fn set_reserve(&mut self, bytes: u64) {
         let bytes = if self.disk.stalled { 0 } else { bytes };
         self.driver.set_reserve(usize::try_from(bytes).unwrap_or(usize::MAX));
+    }
+
+    /// The store needs a snapshot of a partition, but may have no space for it.
+    pub(crate) fn save_snapshot(&mut self, partition: PartitionId) {
+        self.driver.save_snapshot(partition);
     }
 
     /// The disk has stalled, or works again.
