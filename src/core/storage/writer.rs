@@ -289,7 +289,7 @@ impl LogWriter {
         let files = self.write_states(batches)?;
         let mut data = self.data(items(batches, &files).collect());
         self.encode(&data)?;
-        if !self.fits(self.current.offset) {
+        if !self.make_room(self.current.offset)? {
             self.roll()?;
             data = self.data(data.writes);
             self.encode(&data)?;
@@ -305,6 +305,28 @@ impl LogWriter {
         let oldest = self.oldest();
         self.requested.open.retain(|partition| self.index.holds(*partition, oldest));
         Ok(())
+    }
+
+    /// Prepares the current segment for the buffered record at this offset. `false`: the record belongs into the next one.
+    fn make_room(&mut self, at: u64) -> Result<bool, WriteError> {
+        if !self.fits(at) {
+            return Ok(false);
+        }
+        let missing = (at + self.buffer.len() as u64 + END_BYTES).saturating_sub(self.current.allocated);
+        if missing == 0 || self.recycled.is_none() {
+            return Ok(true);
+        }
+        // The reserve is in the recycled segment, so the current one ends early if it can't grow.
+        match self.current.fill(missing.max(CHUNK_BYTES as u64), self.config.segment_bytes) {
+            Ok(written) => {
+                self.current.file.sync().map_err(WriteError::Failed)?;
+                self.stats.fsyncs += 1;
+                self.stats.bytes_written += written;
+                Ok(true)
+            }
+            Err(error) if is_full(&error) => self.current.trim().map(|()| false),
+            Err(error) => Err(WriteError::Failed(error)),
+        }
     }
 
     /// Whether the buffered record fits into the current segment at this offset. A record longer than a segment gets
@@ -469,7 +491,7 @@ impl LogWriter {
         self.encode_summary(self.current.number)?;
         // Start in another block, so that damage to one block cannot hit both the last record and its proof.
         let at = self.current.offset.next_multiple_of(BLOCK_BYTES as u64);
-        if !self.fits(at) {
+        if !self.make_room(at)? {
             // The next segment begins with a summary.
             self.roll()?;
             self.has_proof = true;

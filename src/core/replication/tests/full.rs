@@ -362,10 +362,19 @@ fn a_flood_of_deleted_keys_leaves_room_to_delete_a_dataset() {
     for node in &nodes[1..] {
         fill_to_reserve(&mut sim, *node, 3000);
     }
+    let applied = |sim: &Sim, node| usize::try_from(sim.status(node, P).unwrap().applied).unwrap();
+    let before = applied(&sim, nodes[0]);
     let mut requests = Vec::new();
-    for _ in 0..30 {
+    for _ in 0..12 {
         requests.extend((0..100).map(|_| sim.propose(nodes[0], P, Operation::Delete { key: vec![7; 4000] })));
-        sim.run(ms(400));
+        // A store reports its reserve all the time.
+        for _ in 0..20 {
+            sim.run(ms(20));
+            for node in &nodes[1..] {
+                let stored = applied(&sim, *node).saturating_sub(before) * 4100;
+                sim.driver(*node).set_reserve(3000 * KIB - stored);
+            }
+        }
     }
     let outcomes =
         |wanted: fn(&Outcome) -> bool| requests.iter().filter(|it| wanted(&sim.outcomes[it])).count();

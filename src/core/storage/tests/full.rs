@@ -1,6 +1,7 @@
 //! Full disks: nothing is lost, and what waits is written later.
 
 use super::*;
+use crate::vec_map::VecMap;
 
 #[tokio::test]
 async fn a_full_disk_is_reported_and_the_queue_is_written_later() {
@@ -145,4 +146,47 @@ async fn a_full_store_reports_its_reserve_also_after_a_start_with_shorter_segmen
     store.submit(1, vec![append(3, 5001, 5000)]).unwrap();
     assert!(store.stats().reserve_bytes < before - 50_000);
     persisted(&store, 1).await;
+}
+
+/// A segment that began as a short reserve has to grow, while the reserve is in a recycled segment.
+#[test]
+fn the_whole_reserve_can_be_written_wherever_the_log_is_when_the_disk_fills() {
+    const MIB: u64 = 1024 * 1024;
+    const ENTRY_BYTES: u64 = 200_000;
+    let config = StoreConfig { segment_bytes: 3 * MIB, log_bytes: 3 * MIB, reserve_bytes: MIB, ..small() };
+    for entries_before in (1..50).step_by(3) {
+        let (disk, dir) = in_memory();
+        let open = || {
+            writer::LogWriter::open(dir.disk(), &dir.swarm_path(SWARM), config.clone(), 1, false, &mut |_| {})
+        };
+        let mut log = open().unwrap().writer;
+        let mut stored = Stored::default();
+        let mut commit = |log: &mut writer::LogWriter, write: Write| {
+            stored.apply(write.clone()).unwrap();
+            let batch = writer::Batch { number: 1, writes: vec![write], bytes: 0, saved: VecMap::new() };
+            log.commit(&[batch]).unwrap_or_else(|error| panic!("after {entries_before} entries: {error:?}"));
+        };
+        let large = |first| {
+            let entries =
+                vec![LogEntry { data: vec![7; ENTRY_BYTES.try_into().unwrap()].into(), ..entry(first) }];
+            Write::Append { partition: PartitionId(0), replica: ReplicaId(1), first, entries }
+        };
+        for index in 1..=entries_before {
+            commit(&mut log, large(index));
+            if !log.request_snapshots().is_empty() {
+                commit(&mut log, state(0, index));
+            }
+            while log.maintain().unwrap() {}
+        }
+        disk.set_capacity(Some(disk.used()));
+        // One entry's worth may stay unused at the end of a segment.
+        for index in 1..log.stats().reserve_bytes / ENTRY_BYTES - 1 {
+            commit(&mut log, large(entries_before + index));
+        }
+        drop(log);
+        disk.set_capacity(None);
+        let opened = open().unwrap();
+        assert_eq!(opened.findings, []);
+        assert!(opened.stored == stored);
+    }
 }
