@@ -13,4 +13,5 @@ mod lab {
     mod full_disks;
     mod many_keys;
     mod planned_restarts;
+    mod small_disks;
 }
