@@ -380,6 +380,23 @@ impl Runtime {
         broken
     }
 
+    /// Tells the protocol what is left of the log's reserve. Call it when the store has all batches.
+    fn note_reserve(&mut self) {
+        if let (Some(data), Some(swarm)) = (&self.data, self.core.serving()) {
+            swarm.set_reserve(data.reserve_bytes());
+        }
+    }
+
+    /// Wakes the callers that wait for the handover, if it is complete.
+    fn report_handover(&mut self) {
+        if !self.handing_over.is_empty() && self.core.has_handed_over() {
+            for done in self.handing_over.drain(..) {
+                // The caller may have given up.
+                let _ = done.send(());
+            }
+        }
+    }
+
     fn write_wanted_snapshot(&mut self) {
         let Some(data) = &mut self.data else { return };
         let Some(partition) = data.wanted() else { return };
@@ -590,16 +607,8 @@ impl Runtime {
                 }
             }
         }
-        // The store has all batches by now, so its report includes them.
-        if let (Some(data), Some(swarm)) = (&self.data, self.core.serving()) {
-            swarm.set_reserve(data.reserve_bytes());
-        }
-        if !self.handing_over.is_empty() && self.core.has_handed_over() {
-            for done in self.handing_over.drain(..) {
-                // The caller may have given up.
-                let _ = done.send(());
-            }
-        }
+        self.note_reserve();
+        self.report_handover();
         // An attempt that began for one swarm must not continue in another.
         if self.sealing.take_if(|swarm| Some(*swarm) != self.core.swarm_id()).is_some() {
             self.attempts.abort_all();

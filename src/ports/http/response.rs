@@ -255,6 +255,7 @@ impl From<LimitError> for Problem {
 mod tests {
     use super::*;
     use roundtable_client::internal::testing::Net;
+    use roundtable_core::id::Version;
 
     #[test]
     fn a_status_says_whether_something_was_written() {

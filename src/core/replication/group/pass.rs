@@ -150,7 +150,7 @@ impl Group {
                 }
                 RaftKind::Append if !self.followers().has_full_disk(to) => {}
                 RaftKind::Append if self.takes_over_on_full_disks(cx) || self.lacks_deletion(to) => {
-                    raft.mark_for_full_disk()
+                    raft.mark_for_full_disk();
                 }
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
@@ -158,7 +158,7 @@ impl Group {
                     self.election.note_vote_request(&raft, &self.replicas, cx);
                 }
                 RaftKind::HeartbeatResponse if self.readability.is_halted(&self.raw) => {
-                    raft.set_full_disk(Some(0))
+                    raft.set_full_disk(Some(0));
                 }
                 RaftKind::HeartbeatResponse => raft.set_full_disk(cx.full_disk.map(FullDisk::reserve_bytes)),
                 _ => {}

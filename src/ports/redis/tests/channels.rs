@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,10 @@ use crate::redis::connection;
 use crate::redis::server::ServerState;
 use crate::redis::session::Session;
 use roundtable_client::Client;
+use roundtable_client::internal::testing::Net;
+use roundtable_core::future::boxed;
 use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Request, Rpc as _};
 use roundtable_node::internal::testing::net_with_mailboxes;
 
 /// A server and the tasks of its connections.
@@ -102,7 +106,7 @@ async fn a_server_counts_its_clients() {
     let wrong = "-ERR wrong number of arguments for 'pubsub|numpat' command|";
     assert_eq!(answer(&mut two, 1).await, wrong);
     drop(one);
-    tokio::time::sleep(Duration::from_millis(10)).await;
+    sleep(Duration::from_millis(10)).await;
     talk(&mut two, "pubsub numpat", ":0|").await;
 }
 
@@ -129,7 +133,7 @@ async fn a_server_counts_the_clients_of_others_until_they_are_gone() {
     talk(&mut asker, "pubsub numpat", ":601|").await;
     // It crashes.
     drop(third);
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    sleep(Duration::from_secs(6)).await;
     talk(&mut asker, "publish a x", ":1|").await;
 }
 
@@ -207,15 +211,23 @@ async fn only_the_subscribers_of_a_channel_that_lost_messages_are_cut_off() {
 
 #[tokio::test(start_paused = true)]
 async fn a_subscriber_is_cut_off_after_an_outage_only_if_its_messages_have_expired() {
-    let net = net_with_mailboxes();
+    let (is_linked, link) = watch::channel(true);
+    let members = net_with_mailboxes().client();
+    let net = Net::new().with_channels(move |to, request| {
+        let (members, mut link) = (members.clone(), link.clone());
+        boxed(async move {
+            link.wait_for(|is_linked| *is_linked).await.unwrap();
+            members.rpc().call(to, Request::Channels(request), Duration::from_secs(60)).await.unwrap()
+        })
+    });
     let mut server = Server::start(net.client());
     let (mut subscriber, mut sentinel) = (server.connect(), server.connect());
     talk(&mut subscriber, "subscribe news", "*3|$9|subscribe|$4|news|:1|").await;
     talk(&mut sentinel, "subscribe +switch-master", "*3|$9|subscribe|$14|+switch-master|:1|").await;
     for (seconds, has_expired) in [(5, false), (60, true)] {
-        net.cut(true);
+        is_linked.send_replace(false);
         sleep(Duration::from_secs(seconds)).await;
-        net.cut(false);
+        is_linked.send_replace(true);
         assert_eq!(is_closed(&mut subscriber).await, has_expired, "{seconds} s");
         assert!(!is_closed(&mut sentinel).await);
     }

@@ -26,8 +26,12 @@ fn begin_slowly(lab: &Lab, client: usize, words: &str) -> Process {
     let sent = || lab.network().carried(client, Way::Out);
     lab.network().slow_upload(client, SLOW_KBIT, 100);
     let before = sent();
-    let command = lab.start_script(client, "upload", &format!(r#"exec "$0" {words}"#));
-    within(LIMIT, "the upload has begun", || (sent() > before + 100_000).then_some(()));
+    let line = format!(r#"exec "$0" {words} --server {}"#, lab.addresses()[0]);
+    let mut command = lab.start_script(client, "upload", &line);
+    within(LIMIT, "the upload has begun", || {
+        assert!(command.try_ended().is_none(), "{words}: {}", command.output());
+        (sent() > before + 100_000).then_some(())
+    });
     command
 }
 
@@ -41,7 +45,7 @@ fn a_signal_stops_an_upload_whose_input_has_been_read() {
         let mut put = begin_slowly(&lab, client, &format!("dataset put dump {file} --replace"));
         put.signal(signal);
         assert_eq!(put.ended(LIMIT).code(), Some(code), "{}", put.output());
-        assert!(lab.succeeds(0, &["dataset", "get", "dump"]) == OLD);
+        assert!(lab.output_of(0, &["dataset", "get", "dump"]) == OLD);
     }
 }
 
@@ -62,7 +66,7 @@ fn an_input_that_is_emptied_while_it_is_read_publishes_nothing() {
         lab.network().slow_upload(client, FAST_KBIT, 100);
         assert_eq!(command.ended(LIMIT).code(), Some(1), "{words}: {}", command.output());
         assert!(command.output().contains("changed while it was being read"), "{}", command.output());
-        assert!(lab.succeeds(0, &["dataset", "get", "dump"]) == OLD);
+        assert!(lab.output_of(0, &["dataset", "get", "dump"]) == OLD);
         assert_eq!(lab.cli(0, &["dataset", "get", "result"]).code, Some(3));
     }
 }
@@ -76,5 +80,5 @@ fn a_log_that_grows_while_it_is_read_is_published() {
     lab.script(0, &format!("echo more >>{file}"));
     lab.network().slow_upload(client, FAST_KBIT, 100);
     assert!(put.ended(LIMIT).success(), "{}", put.output());
-    assert!(lab.succeeds(0, &["dataset", "get", "dump"]) == text + "more\n");
+    assert!(lab.output_of(0, &["dataset", "get", "dump"]) == text + "more\n");
 }

@@ -209,10 +209,10 @@ fn a_daemon_without_marks_ends_with_its_command() {
 fn after_exec_the_daemon_of_the_caller_stays_and_that_of_the_command_ends() {
     let lab = lab();
     // The caller's service detaches while the command runs. The command's server erases its marks.
-    let start = r#"(until [ -e server.id ]; do sleep 0.1; done
+    let start = r"(until [ -e server.id ]; do sleep 0.1; done
         setsid -f sh -c 'echo $$ >service.id; exec sleep 600' >/dev/null 2>&1; : >detached) &
         export AWAY='setsid -f env -u ROUNDTABLE_LOCK_MARKS prlimit --locks=unlimited'
-        echo $$ >lock.id; exec $RT lock $NAME -- sh ../wrapper"#;
+        echo $$ >lock.id; exec $RT lock $NAME -- sh ../wrapper";
     let outer = "$RT lock outer$NAME -- sh -c 'sh start; sleep 600'";
     row([("sh start", End::CtrlC), ("setsid -w sh start", TERM), (outer, End::CtrlC)], |(line, end)| {
         let cell = Cell::new(&lab, line);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::fixtures::lab::{LIMIT, Lab, within};
-use crate::fixtures::releases::released;
+use crate::fixtures::releases::Release;
 
 const FLAGS: [&str; 4] = ["--port", "0", "--partitions", "2"];
 const REFUSAL: &str = "already runs on this machine";
@@ -63,7 +63,7 @@ fn a_refused_copy_leaves_its_code_to_another_node() {
 #[test]
 #[ignore = "slow"]
 fn a_copy_is_refused_while_the_last_release_runs_its_original() {
-    let Some(program) = released() else { return };
+    let Some(program) = Release::newest().program() else { return };
     let mut lab = Lab::this_machine();
     lab.programs.insert(0, program);
     assert_copy_is_refused(with_copies(lab));

@@ -195,11 +195,7 @@ impl EventPrinter {
                 units::ranges(partitions)
             ),
             NodeEvent::StorageFinding { finding } => format!("disk: {finding}"),
-            NodeEvent::StorageFull
-                if self.data_dir.as_ref().is_some_and(|path| matches!(path.try_exists(), Ok(false))) =>
-            {
-                DIRECTORY_GONE.to_owned()
-            }
+            NodeEvent::StorageFull if self.is_directory_gone() => DIRECTORY_GONE.to_owned(),
             NodeEvent::StorageFull => DISK_FULL.to_owned(),
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
             NodeEvent::StorageHangs => DISK_HANGS.to_owned(),
@@ -236,6 +232,10 @@ impl EventPrinter {
             NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         }
+    }
+
+    fn is_directory_gone(&self) -> bool {
+        self.data_dir.as_ref().is_some_and(|path| matches!(path.try_exists(), Ok(false)))
     }
 
     /// How another machine joins.
