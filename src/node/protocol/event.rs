@@ -73,8 +73,8 @@ pub enum NodeEvent {
         reason: String,
     },
     /// A client requested a restart, and the node has handed over its leaderships and, as one of two voters, its vote.
-    /// If that is not possible, the event comes 60 s after the request. The application should call
-    /// [`Node::shutdown`](crate::Node::shutdown) and end.
+    /// If that is not possible, the event comes 60 s after the request, or at once if the node's disk is full. The
+    /// application should call [`Node::shutdown`](crate::Node::shutdown) and end.
     Stopping,
     /// The swarm has a new secret: earlier tickets of members are void.
     SecretChanged,

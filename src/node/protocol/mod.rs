@@ -575,6 +575,12 @@ impl Core {
         }
     }
 
+    /// Whether a requested stop need not wait any longer. A full disk may never store the handover, and its operator may
+    /// be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
+    fn is_ready_to_stop(&self) -> bool {
+        matches!(&self.stage, Stage::Serving(swarm) if swarm.is_disk_full()) || self.has_handed_over()
+    }
+
     /// Whether this listening address is already known.
     pub(super) fn listens_at(&self, address: &str) -> bool {
         self.config.addresses.iter().any(|known| known == address)
@@ -718,7 +724,7 @@ impl Core {
             },
             Stage::Left => {}
         }
-        if self.stop_by.is_some_and(|limit| limit <= now || self.has_handed_over()) {
+        if self.stop_by.is_some_and(|limit| limit <= now || self.is_ready_to_stop()) {
             self.stop_by = None;
             self.outputs.push_back(Output::Event(NodeEvent::Stopping));
         }

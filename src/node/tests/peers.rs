@@ -410,3 +410,12 @@ fn a_requested_stop_takes_place_in_the_end_although_a_disk_hangs() {
     scenario.world.stall(nodes[1], scenario.now() + 2 * REQUESTED_STOP_LIMIT);
     assert!(scenario.request_stop(nodes[0]) >= REQUESTED_STOP_LIMIT);
 }
+
+#[test]
+fn a_requested_stop_does_not_wait_for_its_own_full_disk() {
+    let mut scenario = Scenario::new(12);
+    let nodes = scenario.on_disks(2);
+    scenario.world.stall(nodes[0], scenario.now() + 2 * REQUESTED_STOP_LIMIT);
+    scenario.world.with(nodes[0], |core, _| core.set_full(true));
+    assert!(scenario.request_stop(nodes[0]) < SECOND);
+}

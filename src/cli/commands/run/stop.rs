@@ -26,6 +26,8 @@ use roundtable_core::wire::SwarmState;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The shortest time between two notes that differ only in a count.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// After this time, the command says why the node is still running.
+const SLOW_STOP: Duration = Duration::from_secs(10);
 /// Time limit of one check: a node that has stopped does not answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -76,7 +78,14 @@ impl Command for Stop {
             note(&format!("{}; `stop --when-safe` would have waited", loss_warning(node, count)));
         }
         let soon = client.with_deadline(ANSWER_LIMIT);
+        let mut explain_at = Some(Instant::now() + SLOW_STOP);
         let has_restarted = loop {
+            if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
+                note(&format!(
+                    "{} is still handing over. With a slow or full disk in the swarm, that can take about a minute.",
+                    name(node)
+                ));
+            }
             match soon.status(node).await {
                 Ok(status) if status.uptime_ms < before.uptime_ms => break true,
                 // No node can connect to it any more.

@@ -60,6 +60,11 @@ impl JoinedSwarm {
         self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
     }
 
+    /// Whether the disk is full, or the directory is gone. Unlike a stall, that doesn't pass by itself.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.disk.full
+    }
+
     /// Notes how many bytes the log can still take on a full disk.
     pub(crate) fn set_reserve(&mut self, bytes: u64) {
         let bytes = if self.disk.stalled { 0 } else { bytes };
