@@ -1,9 +1,9 @@
 //! Files: which they are, and their links. A file has no mode here: it inherits the rights of its directory.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
 pub(crate) use std::os::windows::io::AsHandle as AsOpenFile;
-use std::path::{Component, Path, PathBuf, Prefix};
+use std::path::{Component, Path, Prefix};
 
 use winapi_util::{Handle, file};
 use winsafe::co;
