@@ -26,8 +26,8 @@ pub(super) enum Daemons {
     /// They don't belong to it.
     #[default]
     Spared,
-    /// They have this mark, or one that begins with it.
-    Marked(String),
+    /// They have this mark, or one that begins with it. While the `adopter` lives, its children include the orphans.
+    Marked { mark: String, adopter: Option<Pid> },
     /// They are children of this process, other than this watchdog and the caller's processes.
     Adopted { watchdog: Arc<Watchdog>, inherited: Arc<Inherited>, mark: String },
 }
@@ -131,10 +131,14 @@ impl Family {
 
     /// Kills what takes no long search. Returns whether a process may have escaped by starting another.
     fn kill_known(&mut self) -> bool {
-        self.search_nearby();
-        let has_new = self.shared.as_mut().is_some_and(SharedGroup::kill);
-        send(Signal::KILL, &self.groups);
-        has_new
+        // A process may start another between a search and its signal.
+        let rounds_with_new = (0..MAX_KILL_SEARCHES).take_while(|_| {
+            self.search_nearby();
+            let has_new = self.shared.as_mut().is_some_and(SharedGroup::kill);
+            send(Signal::KILL, &self.groups);
+            has_new
+        });
+        rounds_with_new.count() > 0
     }
 
     /// Whether all have ended after [`terminate`](Self::terminate). If `is_late`, kills them first.
@@ -188,7 +192,11 @@ impl Family {
     /// Updates the command's part of the caller's group by descent alone, which is fast.
     pub(super) fn search_nearby(&mut self) {
         let Some(shared) = &self.shared else { return };
-        let adopter = matches!(self.daemons, Daemons::Adopted { .. }).then(getpid);
+        let adopter = match self.daemons {
+            Daemons::Spared => None,
+            Daemons::Marked { adopter, .. } => adopter,
+            Daemons::Adopted { .. } => Some(getpid()),
+        };
         let nearby = processes::below(shared.running().map(|process| process.id).chain(adopter));
         self.find_shared(&nearby);
     }
@@ -222,7 +230,7 @@ impl Family {
         match &self.daemons {
             _ if process.started.is_some_and(|started| started < self.since) => false,
             Daemons::Spared => false,
-            Daemons::Marked(mark) => marks::has(process, mark),
+            Daemons::Marked { mark, .. } => marks::has(process, mark),
             Daemons::Adopted { watchdog, inherited, mark } => {
                 process.parent == getpid()
                     && watchdog.id() != Some(process.id)

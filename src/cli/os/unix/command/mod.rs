@@ -107,7 +107,7 @@ impl Supervised {
 
     /// Lets an end of the command include the daemons with its mark.
     fn include_daemons(&mut self) {
-        self.family.daemons = Daemons::Marked(self.mark.clone());
+        self.family.daemons = Daemons::Marked { mark: self.mark.clone(), adopter: None };
         if self.gone.is_cancelled() {
             // An earlier end has spared them.
             self.kill_at = None;

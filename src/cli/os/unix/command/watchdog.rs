@@ -123,7 +123,7 @@ pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
     let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == marks::HALF)?;
     let grace = Duration::from_micros(grace.to_str()?.parse().ok()?);
     let shared = parse_pid(caller.to_str()?).map(SharedGroup::new);
-    let mut commands = Commands { prefix, grace, shared, ..Commands::default() };
+    let mut commands = Commands { prefix, grace, shared, parent: getppid(), ..Commands::default() };
     let (sender, lines) = mpsc::sync_channel(MAX_WAITING_LINES);
     std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
     'open: loop {
@@ -153,6 +153,8 @@ struct Commands<'a> {
     prefix: &'a str,
     grace: Duration,
     shared: Option<SharedGroup>,
+    /// The process that has started the watchdog. It adopts the orphans of a lock's command, even while it is stopped.
+    parent: Option<Pid>,
     running: BTreeMap<Vec<u8>, (Pid, Deadlines)>,
     /// The groups for the next search.
     ended_groups: Vec<Pid>,
@@ -207,8 +209,11 @@ impl Commands<'_> {
         self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());
         if ends_daemons || !self.ended_groups.is_empty() && now >= self.search_at {
             // The mark also shows a command that could not be reported any more.
-            let daemons =
-                if ends_daemons { Daemons::Marked(self.prefix.to_owned()) } else { Daemons::Spared };
+            let daemons = if ends_daemons {
+                Daemons::Marked { mark: self.prefix.to_owned(), adopter: self.parent }
+            } else {
+                Daemons::Spared
+            };
             let mut family = Family::new(std::mem::take(&mut self.ended_groups), daemons, getppid());
             family.shared.clone_from(&self.shared);
             family.terminate(kill_at);
