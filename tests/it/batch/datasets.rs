@@ -304,12 +304,15 @@ async fn a_node_with_the_only_copies_may_not_stop_until_another_has_room_for_the
     let seen = checkup(&second).await;
     assert!(seen.health().node.text().contains(&format!("{blocks} blocks")), "{}", seen.health().node.text());
     assert_eq!(seen.problems().iter().filter(|problem| problem.kind == ProblemKind::Blocks).count(), 2);
-    let safety = stop_safety(&client, first.id()).await.unwrap();
-    assert!(
-        matches!(&safety, StopSafety::NotYet(why) if why.contains("only copy") && why.contains("full")),
-        "{safety:?}"
-    );
-    assert_eq!(stop_safety(&client, third.id()).await.unwrap(), StopSafety::Safe);
+    // While leaders still move to the new nodes, their partitions may need any node.
+    eventually("only the blocks need the first node", async || {
+        let safety = stop_safety(&client, first.id()).await.unwrap();
+        let StopSafety::NotYet(why) = safety else { panic!("it has the only copies: {safety:?}") };
+        why.contains("only copy") && why.contains("full")
+    })
+    .await;
+    let may_stop = async || stop_safety(&client, third.id()).await.unwrap() == StopSafety::Safe;
+    eventually("a node without blocks may stop", may_stop).await;
 
     third.stop().await;
     drop(third);
