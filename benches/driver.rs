@@ -13,11 +13,10 @@ use rand::{RngExt, SeedableRng};
 use roundtable::{NodeId, PartitionId, SessionId};
 use roundtable_core::codec;
 use roundtable_core::os::{micros_since_boot, thread_time};
-use roundtable_core::replication::{
-    Change, ChangeError, Driver, DriverConfig, GroupMessage, Outcome, Output, Role,
-};
-use roundtable_core::state_machine::{Operation, Origin, Query};
 use roundtable_core::time::Timestamp;
+use roundtable_replication::{Change, ChangeError, Driver, DriverConfig, Outcome, Output, Role};
+use roundtable_state_machine::{Operation, Origin, Query};
+use roundtable_wire::raft::GroupMessage;
 
 /// Groups, each with a replica on every node.
 const GROUPS: u32 = 64;

@@ -10,10 +10,10 @@ use divan::counter::{BytesCount, ItemsCount};
 use roundtable::{Claim, LockMode, NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::id::ReplicaId;
-use roundtable_core::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
-use roundtable_core::ring::{MIN_WEIGHT, PartitionCount, Ring};
-use roundtable_core::state_machine::{Command, Operation, Origin, PartitionTime, Query, StateMachine};
-use roundtable_core::wire::{Message, Request};
+use roundtable_ring::{MIN_WEIGHT, PartitionCount, Ring};
+use roundtable_state_machine::{Command, Operation, Origin, PartitionTime, Query, StateMachine};
+use roundtable_wire::raft::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
+use roundtable_wire::{Message, Request};
 
 fn main() {
     divan::main();

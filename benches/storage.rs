@@ -13,8 +13,9 @@ use std::time::Duration;
 use roundtable::{PartitionId, SwarmId};
 use roundtable_core::id::ReplicaId;
 use roundtable_core::os::{micros_since_boot, process_time};
-use roundtable_core::replication::{LogEntry, StoredSnapshot, Write};
-use roundtable_core::storage::{DataDir, Event, Store, StoreConfig};
+use roundtable_replication::{StoredSnapshot, Write};
+use roundtable_storage::{DataDir, Event, Store, StoreConfig};
+use roundtable_wire::raft::LogEntry;
 
 const PARTITIONS: usize = 64;
 const VALUE_BYTES: usize = 150;

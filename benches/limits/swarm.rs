@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use roundtable::{Client, MAX_DEADLINE, Node, Program, TestSwarm, WorkError};
 use roundtable_client::connection::new_client;
-use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::wire::Callers;
+use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
+use roundtable_wire::Callers;
 
 use super::Result;
 

@@ -14,7 +14,7 @@ use roundtable::{
     Client, DEFAULT_LEASE, Format, Invitation, LockGuard, MAX_DEADLINE, Registration, Rights, Shard,
     ShardResult,
 };
-use roundtable_core::state_machine::{
+use roundtable_state_machine::{
     MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_SCAN_ENTRIES, MAX_SESSIONS, MAX_STAGED_KEYS,
     MAX_TRANSACTION_KEYS, MAX_WAITERS,
 };

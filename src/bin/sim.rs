@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
-use roundtable_node::sim::{Coverage, Feature, Options, Report, Scenario};
+use roundtable_sim::{Coverage, Feature, Options, Report, Scenario};
 use tracing_subscriber::filter::LevelFilter;
 
 /// Simulates whole nodes under faults and checks them after every step. Exit code 1 if anything is violated.

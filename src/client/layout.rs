@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
-use roundtable_core::wire::{Describe, Description, GetPolicy, SwarmView};
+use roundtable_ring::{Hosts, PartitionCount, ReplicaCount, Ring};
+use roundtable_wire::{Describe, Description, GetPolicy, SwarmView};
 
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

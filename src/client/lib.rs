@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let connection = roundtable_client::Connection::builder().connect().await?;
+//! let connection = crate::Connection::builder().connect().await?;
 //! connection.client().put("greeting", "hello").await?;
 //! # Ok(())
 //! # }
@@ -111,35 +111,36 @@ pub mod api {
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
 
     pub use crate::recovery::{RecoveryError, RecoveryReport, SwarmRecovery};
-    pub use roundtable_core::access::{Grant, Rights, Secret, SecretError, TicketId};
-    pub use roundtable_core::batch::compute::{
+    pub use roundtable_compute::programs::{
         AllValues, Limits, PairSink, Program, ProgramError, ProgramName, ProgramNameError, RecordSink, Value,
         sum,
     };
-    pub use roundtable_core::batch::dataset::{
+    pub use roundtable_compute::sort::{Key as SortKey, Order};
+    pub use roundtable_core::access::{Grant, Rights, Secret, SecretError, TicketId};
+    pub use roundtable_core::data_dir::{
+        DataError, FileError as DataFileError, OpenError, Progress as LoadProgress, StoreError,
+    };
+    pub use roundtable_core::dataset::{
         BlockInfo, CutError, DatasetSummary, Format, RecordError, Records as BlockRecords,
     };
-    pub use roundtable_core::batch::sort::{Key as SortKey, Order};
-    pub use roundtable_core::gossip::MemberState;
     pub use roundtable_core::hidden::Hidden;
     pub use roundtable_core::id::{
         DatasetId, FencingToken, KeyRule, NodeId, ParseIdError, PartitionId, SessionId, SwarmId, Version,
     };
     pub use roundtable_core::level::Level;
-    pub use roundtable_core::ring::{PartitionCountError, ZoneError};
-    pub use roundtable_core::state_machine::{
+    pub use roundtable_core::member::MemberState;
+    pub use roundtable_net::Rpc;
+    pub use roundtable_net::{AddressError, Net, NetError, Ticket, TicketError};
+    pub use roundtable_ring::{PartitionCountError, ZoneError};
+    pub use roundtable_state_machine::{
         Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
         MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset,
     };
-    pub use roundtable_core::storage::{
-        DataError, FileError as DataFileError, OpenError, Progress as LoadProgress, StoreError,
-    };
-    pub use roundtable_core::wire::{
+    pub use roundtable_wire::{
         BlockRefusal, InvitationState, LabelError, Labels, MAX_LABELS_BYTES, MemberInfo, MemberView,
-        MemoryStatus, NodeStatus, PartitionStatus, Presence, ProgramRef, Rpc, Site as ProgramSite,
-        StorageStatus, SwarmState, SwarmView, WorkError,
+        MemoryStatus, NodeStatus, PartitionStatus, Presence, ProgramRef, Site as ProgramSite, StorageStatus,
+        SwarmState, SwarmView, WorkError,
     };
-    pub use roundtable_net::{AddressError, Net, NetError, Ticket, TicketError};
 }
 
 /// What the other crates of Roundtable use of the private modules.

@@ -7,8 +7,9 @@ use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use crate::report::json::NamedBytes;
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
-use roundtable_core::ring::RingPosition;
-use roundtable_core::wire::{Rpc, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_ring::RingPosition;
+use roundtable_wire::SwarmView;
 
 /// Where the ring places a key: the answer of [`Client::locate`].
 #[derive(Debug, Clone, PartialEq, Eq)]

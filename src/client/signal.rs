@@ -4,8 +4,6 @@ use std::io;
 
 use futures::StreamExt as _;
 
-use roundtable_core::os;
-
 /// Waits for Ctrl-C, or for the SIGTERM with which systemd, Docker and Kubernetes stop a process.
 ///
 /// On Windows, it waits for Ctrl-C, Ctrl-Break, or the shutdown that the system tells a service of. A few seconds after
@@ -16,7 +14,7 @@ use roundtable_core::os;
 /// # Errors
 /// If the process can't catch signals.
 pub async fn shutdown_signal() -> io::Result<()> {
-    os::stop_signals()?.next().await;
+    roundtable_net::stop_signals()?.next().await;
     Ok(())
 }
 
@@ -30,5 +28,5 @@ pub async fn shutdown_signal() -> io::Result<()> {
 /// # Errors
 /// If the process can't catch signals.
 pub async fn hangup_signal() -> io::Result<()> {
-    os::hangup().await
+    roundtable_net::hangup().await
 }

@@ -14,7 +14,7 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// So many bytes need no congestion control: they take 33 ms at 4 Mbit/s. Also the smallest window, and the first.
 pub const SMALL_BYTES: usize = 16 * 1024;
 /// Pieces that a window is cut into, at least.
-pub(crate) const WINDOW_PIECES: usize = 4;
+pub const WINDOW_PIECES: usize = 4;
 /// The round trip of a piece that a transfer aims at: half the interval of heartbeats.
 const TARGET: Duration = Duration::from_millis(200);
 /// On a long link, it aims higher, up to this: the window grows only by the part of the target that is left.
@@ -60,7 +60,7 @@ impl CongestionWindow {
     }
 
     /// The last round trip.
-    pub(crate) fn round_trip(&self) -> Duration {
+    pub fn round_trip(&self) -> Duration {
         self.latest
     }
 

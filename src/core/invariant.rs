@@ -17,7 +17,7 @@ macro_rules! ensure {
 pub use ensure;
 
 /// The bytes that a check is charged for each entry of a table that doesn't count its own size.
-pub(crate) const ENTRY_BYTES: usize = 128;
+pub const ENTRY_BYTES: usize = 128;
 /// Checks read this many bytes per step, on average.
 const BYTES_PER_STEP: usize = 4096;
 /// One check reads at most this many bytes: a few milliseconds of a debug build.
@@ -25,11 +25,11 @@ const MAX_BYTES: usize = 256 * 1024;
 
 /// Checks a small structure at each step, a larger one less often, and a large one never.
 #[derive(Debug, Default)]
-pub(crate) struct CheckBudget(usize);
+pub struct CheckBudget(usize);
 
 impl CheckBudget {
     /// Counts a step. Returns whether to check a structure of this size now.
-    pub(crate) fn allows(&mut self, bytes: usize) -> bool {
+    pub fn allows(&mut self, bytes: usize) -> bool {
         let earned = (self.0 + BYTES_PER_STEP).min(MAX_BYTES);
         self.0 = if bytes <= earned { 0 } else { earned };
         bytes <= earned

@@ -2,7 +2,7 @@
 
 /// The first eight bytes of a key as a number, with shorter keys padded with zeros: a lower prefix means a lower key;
 /// if equal, compare the keys.
-pub(crate) fn prefix(key: &[u8]) -> u64 {
+pub fn prefix(key: &[u8]) -> u64 {
     if let Some(bytes) = key.first_chunk::<8>() {
         u64::from_be_bytes(*bytes)
     } else {

@@ -274,9 +274,7 @@ pub const fn planted(_: Mutation) -> bool {
 }
 
 #[cfg(any(test, feature = "testing"))]
-pub use planting::{
-    FOUND_FAULTS, finds, finds_in_seeds, finds_in_time, is_searching, plant, planted, search,
-};
+pub use planting::{FOUND_FAULTS, finds, finds_in_seeds, is_searching, plant, planted, search};
 
 #[cfg(any(test, feature = "testing"))]
 mod planting {
@@ -385,15 +383,5 @@ mod planting {
                 test(finder);
             }
         }
-    }
-
-    /// [`finds`], for a test that runs on a paused clock.
-    ///
-    /// # Panics
-    /// If the test passes with the fault.
-    pub fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
-        let runtime =
-            || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        finds(mutation, || runtime().expect("a runtime needs only memory").block_on(test()));
     }
 }

@@ -81,11 +81,6 @@ pub(crate) fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
     }
 }
 
-/// The IP address in a multiaddress, which is given as text.
-pub fn ip_in(address: &str) -> Option<IpAddr> {
-    ip_of(&address.parse().ok()?)
-}
-
 pub(crate) fn port_of(address: &Multiaddr) -> Option<u16> {
     match address.iter().nth(1)? {
         Protocol::Tcp(port) => Some(port),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{DEFAULT_PORT, Guests, Heartbeat, Identity, LinkBudget, SecretSource};
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::level::Level;
-use roundtable_core::wire::PROTOCOL_VERSION;
+use roundtable_wire::PROTOCOL_VERSION;
 
 /// The usual limit of open files, assumed unless the caller has looked it up.
 const DEFAULT_OPEN_FILES: u64 = 1024;

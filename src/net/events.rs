@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{Responder, Role, Unhandled};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::wire::Rival;
+use roundtable_wire::Rival;
 
 /// Handles links, requests and messages. The link's tasks call it: it must return soon and must not block.
 pub trait Inbound: Send + Sync + 'static {

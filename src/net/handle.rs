@@ -24,11 +24,12 @@ use crate::{
     AddressError, CallError, Cause, Heartbeat, Inbound, LinkInfo, NetConfig, NetError, NetEvent, Rejections,
     Responder, Role, SendError, swarm,
 };
+use crate::{RedialState, Rpc};
 use roundtable_core::codec::{encode, encode_into};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{self, Message, Refusal, Request, Response, Rpc, RpcError};
+use roundtable_wire::{Message, Refusal, Request, Response, RpcError};
 
 /// Maximum number of unread events. Further ones are dropped: they only inform.
 const MAX_WAITING_EVENTS: usize = 256;
@@ -454,12 +455,8 @@ impl Rpc for Net {
         self.shared.book_changed.notify_one();
     }
 
-    fn redial_state(&self, node: NodeId) -> wire::RedialState {
-        if self.is_linked(node) {
-            wire::RedialState::Answered
-        } else {
-            lock(&self.shared.book).redial_state(node)
-        }
+    fn redial_state(&self, node: NodeId) -> RedialState {
+        if self.is_linked(node) { RedialState::Answered } else { lock(&self.shared.book).redial_state(node) }
     }
 }
 

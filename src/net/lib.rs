@@ -28,12 +28,16 @@ mod date;
 mod discovery;
 mod error;
 mod events;
+pub mod future;
 mod handle;
 mod identity;
 mod interfaces;
 mod link;
+mod node_end;
 mod os;
+mod rpc;
 mod swarm;
+pub mod tcp;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -48,14 +52,18 @@ pub use handle::Net;
 use handle::NetState;
 pub use identity::Identity;
 
+// How a client reaches nodes, whichever network it has.
+pub use node_end::NodeEnd;
+pub use rpc::{RedialState, Rpc};
+
 // Addresses, and how nodes find each other.
-pub use address::{AddressError, DEFAULT_PORT, canonical, has_usual_port, ip_in, port_in};
+pub use address::{AddressError, DEFAULT_PORT, canonical, has_usual_port, port_in};
 pub use discovery::claims::claims_of;
 pub use discovery::listener::hear_own;
 pub use discovery::mdns::{addresses_with_peer, discovered, nearby};
 pub use discovery::rendezvous;
 pub use interfaces::Interfaces;
-pub use os::Accounts;
+pub use os::{Accounts, hangup, stop_signals};
 
 // Who may connect.
 pub use auth::TOO_OLD;
@@ -63,7 +71,7 @@ pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
 pub use auth::rejections::Rejections;
-pub use auth::ticket::{Ticket, TicketError, is_loopback};
+pub use auth::ticket::{Ticket, TicketError};
 pub use transport::guest::{GuestStream, Guests, visit};
 
 // Links, and why a dial has failed.

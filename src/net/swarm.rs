@@ -39,7 +39,7 @@ use super::transport::noise::Noise;
 use super::transport::wildcard::Wildcards;
 use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role};
 use crate::NetState;
-use roundtable_core::future::boxed;
+use crate::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
 use super::*;
+use crate::Rpc;
 use crate::discovery::book::Book;
 use roundtable_core::access::Secret;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{self, PROTOCOL_VERSION, Refusal, Response, Rpc, RpcError};
+use roundtable_wire::{PROTOCOL_VERSION, Refusal, Response, RpcError};
 
 /// Time limit for everything that must happen. Only a failing test waits that long.
 const SOON: Duration = Duration::from_secs(120);
@@ -361,7 +362,8 @@ async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_i
     client.net.dial(&old.address()).unwrap();
     client.until_up(old.id()).await;
     assert_eq!(level(&client, &old), Level::FLOOR);
-    let refused = Rpc::call(&new.net, old.id(), wire::CountBlocks { afresh: false }.into(), SOON).await;
+    let refused =
+        Rpc::call(&new.net, old.id(), roundtable_wire::CountBlocks { afresh: false }.into(), SOON).await;
     assert_eq!(refused, Ok(Response::Refused(Refusal::Unfinished)));
 }
 

@@ -2,12 +2,10 @@
 //!
 //! The node's task counts them when it answers, so nothing is shared and no request waits for a lock.
 
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{KeyWrite, Query, Reply, Target};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
-    Consistency, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,
-};
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{KeyWrite, Query, Reply, Target};
+use roundtable_wire::{Consistency, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response};
 
 /// A request about a partition that is not answered yet.
 #[derive(Debug, Clone, Copy)]
@@ -135,8 +133,8 @@ fn outcome(response: &Response) -> RequestOutcome {
 mod tests {
     use super::*;
     use roundtable_core::id::{PartitionId, SessionId, SwarmId, Version};
-    use roundtable_core::state_machine::{Operation, Origin, Part};
-    use roundtable_core::wire::Refusal;
+    use roundtable_state_machine::{Operation, Origin, Part};
+    use roundtable_wire::Refusal;
 
     #[test]
     fn a_request_is_counted_by_its_kind_its_outcome_and_its_time() {

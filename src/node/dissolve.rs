@@ -19,8 +19,9 @@
 use std::time::Duration;
 
 use roundtable_core::id::{PartitionId, SessionId, SwarmId, Version};
-use roundtable_core::state_machine::{Operation, Origin, Reply};
-use roundtable_core::wire::{Request, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_state_machine::{Operation, Origin, Reply};
+use roundtable_wire::{Request, Response};
 
 /// The most time that one partition may take to answer.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);

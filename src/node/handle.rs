@@ -13,17 +13,17 @@ use crate::data::Data;
 use crate::ending::Holder;
 use crate::inbox::Input;
 use crate::local_nodes::LocalNodes;
-use crate::protocol::NodeEvent;
 use crate::reach::Reach;
 use crate::rpc::NodeRpc;
 use crate::runtime::{self, NodeSignals, Runtime};
 use crate::{obstacles, own_client, restoring, services, share, twins};
 use roundtable_client::Client;
 use roundtable_client::connection::new_client;
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::sync::lock;
+use roundtable_net::future::boxed;
 use roundtable_net::{Ticket, port_in};
+use roundtable_protocol::NodeEvent;
 
 /// The most time that a stopping node waits for other nodes to take over its leaderships and votes: enough for
 /// slow disks, and less than the 10 s after which Docker kills a process.
@@ -48,7 +48,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let machine = tempfile::tempdir()?;
-/// # use roundtable_node::Node;
+/// # use crate::Node;
 /// let node = Node::builder()
 /// #   .port(0).runtime_directory(machine.path().join("run"))
 ///     .start()

@@ -14,17 +14,17 @@ use super::dissolve::AttemptResult;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use super::services::{Requester, Services};
-use crate::protocol::WarningLimiter;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
 use roundtable_net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
+use roundtable_protocol::WarningLimiter;
+use roundtable_state_machine::MAX_DEADLINE;
+use roundtable_wire::{Message, Refusal, Renewed, Request, Response, Rival};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -64,7 +64,7 @@ pub(super) enum Input {
     /// Another swarm has said whether it was restored from a backup of this one.
     Origin { theirs: SwarmId, is_copy: bool, host: Option<std::net::IpAddr> },
     /// Whether another swarm continues the swarm of the node's ticket.
-    Descent { swarm: SwarmId, descent: roundtable_core::wire::Descent },
+    Descent { swarm: SwarmId, descent: roundtable_wire::Descent },
     /// Another process has the id of this node.
     Twin(Rival),
     /// Leave the swarm.
@@ -323,7 +323,7 @@ impl Inlet {
             }
         };
         // Before it is served or forwarded: other members trust this one.
-        if !rights.allow(&request) {
+        if !request.is_allowed(&rights) {
             return respond.send(Response::Refused(Refusal::Denied(rights.clone())));
         }
         let Some((request, mut respond)) = self.services.serve(request, body.len(), respond) else {

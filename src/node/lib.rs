@@ -19,8 +19,7 @@ mod share;
 mod signals;
 mod twins;
 
-// The whole node without I/O, and the task that drives it with a clock, randomness, a disk and the links.
-mod protocol;
+// The task that drives the protocol with a clock, randomness, a disk and the links.
 mod runtime;
 
 // Requests on their way to the protocol.
@@ -36,24 +35,21 @@ mod services;
 mod account;
 mod counters;
 mod data;
-mod disk_stalls;
 mod machine;
 mod reach;
 mod restoring;
 
-// Swarms for tests: ours in simulated time, and those of users.
-#[cfg(any(test, feature = "sim"))]
-#[cfg_attr(doc, doc(hidden))]
-pub mod sim;
+// Swarms for the tests of users.
 mod test_swarm;
+
 #[cfg(test)]
-mod tests;
+mod secrets_tests;
 
 pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use handle::Node;
 pub use machine::MIN_MEMORY_LIMIT;
-pub use protocol::{MemberChange, NodeEvent};
 pub use reach::Reach;
+pub use roundtable_protocol::{MemberChange, NodeEvent};
 pub use rpc::NodeRpc;
 pub use test_swarm::TestSwarm;
 
@@ -61,7 +57,7 @@ pub use test_swarm::TestSwarm;
 pub use {
     roundtable_client::api::*,
     roundtable_client::connection::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES},
-    roundtable_core::ring::ReplicaCount,
+    roundtable_ring::ReplicaCount,
 };
 
 /// What the other crates of Roundtable use of the private modules.
@@ -76,5 +72,5 @@ pub mod internal {
     pub use crate::reach::reach_of;
     #[cfg(any(test, feature = "testing"))]
     pub use crate::services::testing;
-    pub use crate::services::{Launcher, Offer, Offers};
+    pub use crate::services::{Launcher, Offer, Offers, ShardQueues};
 }

@@ -21,16 +21,16 @@ use tokio::time::Instant;
 use super::inbox::Input;
 use super::runtime::NodeSignals;
 use crate::account::without_tests;
-use crate::protocol::NodeEvent;
 use roundtable_client::report;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::SwarmId;
-use roundtable_core::wire::Rpc;
 use roundtable_net::Net;
+use roundtable_net::Rpc;
 use roundtable_net::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, later_secret_giver, may_create, namesakes,
     passed_over,
 };
+use roundtable_protocol::NodeEvent;
 
 /// Members to ask for a link at a time: few, so that many nodes that start together don't keep each other busy.
 const MEMBERS_TO_ASK: usize = 2;

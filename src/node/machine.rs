@@ -8,7 +8,7 @@
 
 use roundtable_client::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
 use roundtable_core::os::{self, Machine, MemoryLimit};
-use roundtable_core::ring::MAX_WEIGHT;
+use roundtable_ring::MAX_WEIGHT;
 
 /// The lowest memory limit that a node can have.
 pub const MIN_MEMORY_LIMIT: u64 = 16 * 1024 * 1024;

@@ -13,7 +13,6 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::sleep;
 
-use crate::protocol::NodeEvent;
 use crate::rpc::NodeRpc;
 use crate::runtime::NodeSignals;
 use roundtable_client::StartError;
@@ -24,9 +23,11 @@ use roundtable_client::report::namesakes::stranger;
 use roundtable_client::report::rivals::cause;
 use roundtable_client::report::unreached;
 use roundtable_client::report::view::{link_moved_text, plain_address};
-use roundtable_core::future::boxed;
-use roundtable_core::wire::{Rival, RivalKind, Rpc as _};
-use roundtable_net::is_loopback;
+use roundtable_core::multiaddr::is_loopback;
+use roundtable_net::Rpc as _;
+use roundtable_net::future::boxed;
+use roundtable_protocol::NodeEvent;
+use roundtable_wire::{Rival, RivalKind};
 
 /// How long a failure must last. A node that has just started has created its swarm by then.
 const GRACE: Duration = Duration::from_secs(3);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::sleep;
 
-use crate::protocol::NodeEvent;
 use crate::runtime::NodeSignals;
 use roundtable_client::{Client, DEFAULT_DEADLINE};
+use roundtable_protocol::NodeEvent;
 
 /// The shortest time between two views: a large swarm has many events, and a large view.
 const VIEW_PAUSE: Duration = Duration::from_millis(250);

@@ -9,8 +9,8 @@ use super::inbox::{Respond, take_share};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::decode;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{BlockRequest, Refusal, Request, Response, RpcError};
 use roundtable_net::Net;
+use roundtable_wire::{BlockRequest, Refusal, Request, Response, RpcError};
 
 /// What a request counts at least in the budget of relays.
 const MIN_BYTES: usize = 8 << 10;
@@ -39,7 +39,7 @@ impl RelayedRequest {
     ) -> Result<Box<Self>, Refusal> {
         let request = decode(body).ok().filter(Request::may_be_relayed);
         let request = request.ok_or_else(|| Refusal::BadRequest("this cannot be relayed".to_owned()))?;
-        if !rights.allow(&request) {
+        if !request.is_allowed(&rights) {
             return Err(Refusal::Denied(rights.clone()));
         }
         let bytes = match request {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
     use roundtable_client::report::testing::node;
     use roundtable_core::codec::encode;
-    use roundtable_core::wire::{AccessRequest, JoinTicket, Status};
+    use roundtable_wire::{AccessRequest, JoinTicket, Status};
 
     #[test]
     fn a_relay_adds_no_rights_and_has_a_budget() {

@@ -12,9 +12,10 @@ use super::Node;
 use crate::data::KeptNode;
 use roundtable_client::StartError;
 use roundtable_core::codec::{decode, encode};
+use roundtable_core::data_dir::DataError;
 use roundtable_core::id::SwarmId;
-use roundtable_core::storage::{DataDir, DataError};
 use roundtable_core::sync::lock;
+use roundtable_storage::DataDir;
 
 /// The file of the [`Record`].
 const FILE: &str = "restore";

@@ -14,8 +14,9 @@ use roundtable_core::codec::encoded_bytes;
 use roundtable_core::congestion::allowance;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
 use roundtable_net::Net;
+use roundtable_net::{NodeEnd, Rpc};
+use roundtable_wire::{Request, Response, RpcError};
 
 /// How a client inside a node reaches the swarm.
 #[derive(Debug, Clone)]

@@ -15,8 +15,8 @@ use roundtable_client::health::ready::own_readiness;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::layout::Layout;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::ring::Ring;
-use roundtable_core::wire::{NodeStatus, SwarmView};
+use roundtable_ring::Ring;
+use roundtable_wire::{NodeStatus, SwarmView};
 
 /// The first pause between two looks. Each further one is an eighth longer.
 const MIN_PAUSE: Duration = Duration::from_millis(10);

@@ -7,7 +7,6 @@ use futures::StreamExt as _;
 
 use super::Node;
 use roundtable_client::report::plural::counted;
-use roundtable_core::os;
 
 /// A node in memory that has not left after this time says why. Docker kills a process after 10 s.
 const SILENT_WAIT: Duration = Duration::from_secs(3);
@@ -84,8 +83,8 @@ impl Node {
     /// Once this has been awaited, those signals no longer end the process by themselves.
     ///
     /// ```no_run
-    /// # async fn serve(_: roundtable_node::Client) {}
-    /// # async fn example(node: roundtable_node::Node) -> std::io::Result<()> {
+    /// # async fn serve(_: crate::Client) {}
+    /// # async fn example(node: crate::Node) -> std::io::Result<()> {
     /// tokio::spawn(serve(node.client().into()));
     /// node.leave_on_signal().await?;
     /// # Ok(())
@@ -113,7 +112,7 @@ impl Node {
     /// # Errors
     /// If the process can't catch signals. The node goes on.
     pub async fn leave_on_signal(&self) -> io::Result<()> {
-        let mut signals = os::stop_signals()?;
+        let mut signals = roundtable_net::stop_signals()?;
         let before_second = tokio::select! {
             () = self.shutdown_requested() => 1,
             _ = signals.next() => 0,

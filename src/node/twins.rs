@@ -20,8 +20,10 @@ use super::NodeRpc;
 use super::inbox::Input;
 use roundtable_client::Connection;
 use roundtable_client::connection::new_client;
-use roundtable_core::wire::{Diagnose, Rival, RivalKind, Rpc};
-use roundtable_net::{Ticket, claims_of, ip_in};
+use roundtable_core::multiaddr::ip_in;
+use roundtable_net::Rpc;
+use roundtable_net::{Ticket, claims_of};
+use roundtable_wire::{Diagnose, Rival, RivalKind};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

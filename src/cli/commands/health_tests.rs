@@ -19,18 +19,19 @@ use roundtable_client::health::{Purpose, RepeatedCheckup};
 use roundtable_client::internal::testing::client_over;
 use roundtable_client::report::testing::{node, replica, status as status_of, view};
 use roundtable_client::report::view::name;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::replication::StateDigest;
-use roundtable_core::ring::Growth;
+use roundtable_core::member::MemberState;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    Description, Diagnosis, Facts, NodeMetrics, NodeRequest, NodeResponse, NodeStatus, PartitionStatus,
-    PeerReport, PeerView, Refusal, ReplicaDigests, Request, Response, Rival, RivalKind, Rpc, RpcError,
-    StartPhase, StorageStatus, SwarmView, Verification,
-};
+use roundtable_net::Rpc;
 use roundtable_ports::http::{Access, Listener};
+use roundtable_ring::Growth;
+use roundtable_wire::raft::StateDigest;
+use roundtable_wire::{
+    Description, Diagnosis, Facts, NodeMetrics, NodeRequest, NodeResponse, NodeStatus, PartitionStatus,
+    PeerReport, PeerView, Refusal, ReplicaDigests, Request, Response, Rival, RivalKind, RpcError, StartPhase,
+    StorageStatus, SwarmView, Verification,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {

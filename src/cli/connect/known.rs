@@ -12,8 +12,9 @@ use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_core::access::Secret;
 use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::multiaddr::is_loopback;
+use roundtable_net::Ticket;
 use roundtable_net::rendezvous::{RegisteredStage, Registration, Rendezvous};
-use roundtable_net::{Ticket, is_loopback};
 use roundtable_node::internal::KeptNode;
 
 /// Digits of an id that name a swarm. Fewer could be the name of a new one.

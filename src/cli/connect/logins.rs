@@ -14,12 +14,12 @@ use super::saved::Saved;
 use crate::machine::state::{self, write_private};
 use crate::output::exit::Failure;
 use roundtable_client::connection::DEFAULT_SWARM;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
+use roundtable_core::member::MemberState;
 use roundtable_core::private;
-use roundtable_core::wire::SwarmView;
 use roundtable_net::Ticket;
+use roundtable_wire::SwarmView;
 
 const CURRENT: &str = "login";
 const OTHERS: &str = "logins";

@@ -20,10 +20,10 @@ use tokio::time::sleep;
 use super::Session;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_core::future::boxed;
-use roundtable_core::gossip::MemberState;
-use roundtable_core::wire::SwarmView;
+use roundtable_core::member::MemberState;
 use roundtable_net::Rejections;
+use roundtable_net::future::boxed;
+use roundtable_wire::SwarmView;
 
 /// Time between two looks at the refusals.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

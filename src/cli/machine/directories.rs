@@ -18,14 +18,15 @@ use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_client::StartError;
 use roundtable_client::report::units::first_few;
+use roundtable_core::data_dir::{DataError, OpenError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
-use roundtable_core::storage::{DataDir, DataError, OpenError};
 use roundtable_node::internal::KeptNode;
 pub(crate) use roundtable_node::internal::account::data_directories as all;
 use roundtable_node::internal::account::{LINKS, links};
 use roundtable_node::{NodeBuilder, REPLICAS, Reach};
+use roundtable_storage::DataDir;
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";

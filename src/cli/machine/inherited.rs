@@ -14,9 +14,9 @@ use super::state;
 use roundtable_core::access::Rights;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
-use roundtable_core::state_machine::Claim;
 use roundtable_core::sync::lock;
 use roundtable_net::Ticket;
+use roundtable_state_machine::Claim;
 
 /// A random number for each command that is started.
 const RUN_VARIABLE: &str = "ROUNDTABLE_PARENT_RUN";

@@ -13,7 +13,7 @@ pub(super) mod state;
 pub(super) mod syncing_writer;
 pub(super) mod user_file;
 
-use roundtable_core::wire::NodeName;
+use roundtable_wire::NodeName;
 
 pub(crate) fn parse_name(text: &str) -> Result<String, String> {
     NodeName::try_from(text.to_owned()).map(String::from)

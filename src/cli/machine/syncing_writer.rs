@@ -12,7 +12,7 @@ use tokio::io::AsyncWrite;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use roundtable_core::os::{evict, or_plain_sync};
-use roundtable_core::storage::SYNC_BYTES;
+use roundtable_storage::SYNC_BYTES;
 
 /// Syncs a file after every [`SYNC_BYTES`]. The caller syncs the rest.
 pub(crate) struct SyncingWriter<'a> {

@@ -15,10 +15,10 @@ use crate::os::places::STDOUT;
 use crate::os::{self, is_at, sync_name, take_rights};
 use crate::output::exit::Failure;
 use roundtable_core::access::Secret;
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::os::{or_plain_sync, rename};
 use roundtable_core::{private, text};
 use roundtable_net::Ticket;
+use roundtable_net::future::spawn_blocking;
 
 /// Suffix of the file's name until the file is complete. The next writer deletes such a file, so no file of a user may
 /// have this name.

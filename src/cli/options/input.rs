@@ -8,7 +8,7 @@ use clap::builder::{
 };
 
 use crate::output::exit::Failure;
-use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use roundtable_state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
 /// The name of a key, a lock or a dataset, as it was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use roundtable_core::tcp::Address;
+use roundtable_net::tcp::Address;
 
 /// The host of an address that has no port.
 pub(super) fn host_alone<const PORT: u16>(address: Address<PORT>) -> Option<IpAddr> {

@@ -6,7 +6,7 @@ use roundtable_client::report::json::version_json;
 pub(crate) use roundtable_client::report::json::{entry_json, readable};
 use roundtable_client::{KeyError, KeyErrorKind};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_state_machine::collection::AnyEntry;
 
 /// Prints the key's new version after a write.
 pub(crate) fn written(version: Version, output: Output) -> Result<(), Failure> {
@@ -52,7 +52,7 @@ pub(crate) fn pattern_hint(prefix: &[u8], scan: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::state_machine::logged::Kind;
+    use roundtable_state_machine::logged::Kind;
 
     #[test]
     fn an_entry_is_one_line_whatever_it_holds() {

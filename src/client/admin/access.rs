@@ -13,10 +13,9 @@ use crate::routing::call::unexpected;
 use roundtable_core::access::{AccessList, Grant, Need, Rights, SavedTickets, TicketId};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    AccessChange, AccessRequest, AccessResponse, Refusal, Request, Response, Rpc, RpcError,
-};
+use roundtable_net::Rpc;
 use roundtable_net::Ticket;
+use roundtable_wire::{AccessChange, AccessRequest, AccessResponse, Refusal, Request, Response, RpcError};
 
 /// Pause before another node is asked.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -6,8 +6,9 @@ use std::time::Duration;
 use crate::handle::{Client, Error, Outcome};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::ring::MAX_PARTITIONS;
-use roundtable_core::wire::{Grow, NodeStatus, Rpc, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_ring::MAX_PARTITIONS;
+use roundtable_wire::{Grow, NodeStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);

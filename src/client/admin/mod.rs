@@ -8,7 +8,8 @@ use crate::handle::{Client, Error};
 use crate::routing::ask_node::ask;
 use crate::routing::map::Map;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::wire::{Discard, JoinTicket, Leave, NodeStatus, Recover, Rpc, Status, Stop};
+use roundtable_net::Rpc;
+use roundtable_wire::{Discard, JoinTicket, Leave, NodeStatus, Recover, Status, Stop};
 
 impl<R: Rpc> Client<R> {
     /// The status of a node.

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::handle::{Client, Error, Outcome};
-use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::wire::{Describe, Description, Finish, NodeStatus, Rpc, SwarmState, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_net::future::join_all;
+use roundtable_wire::{Describe, Description, Finish, NodeStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 use roundtable_core::codec::DecodeError;
 use roundtable_core::id::{PartitionId, Version};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{
+use roundtable_core::vec_map::VecMap;
+use roundtable_state_machine::{
     Command, Decision, Operation, StateMachine, TransactionId, Verdict, each_command,
 };
-use roundtable_core::vec_map::VecMap;
 
 /// An index in the log of each partition.
 pub type LogEnds = VecMap<PartitionId, u64>;
@@ -130,8 +130,8 @@ impl Completion {
 mod tests {
     use super::*;
     use roundtable_core::codec::encode;
-    use roundtable_core::state_machine::logged::Change;
-    use roundtable_core::state_machine::{Part, PartitionTime};
+    use roundtable_state_machine::logged::Change;
+    use roundtable_state_machine::{Part, PartitionTime};
 
     const HOME: PartitionId = PartitionId(0);
     const OTHER: PartitionId = PartitionId(1);

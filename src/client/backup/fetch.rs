@@ -24,14 +24,15 @@ use super::original::Preamble;
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{join_all, try_join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_PIECE_BYTES, Refusal, Request, Response, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_net::future::{join_all, try_join_all};
+use roundtable_state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
+use roundtable_wire::{MAX_PIECE_BYTES, Refusal, Request, Response, RpcError};
 
 /// Exports of one partition to try before the backup fails.
 const MAX_TRIES: u32 = 5;

@@ -26,12 +26,12 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::original::{Origin, Preamble};
 use roundtable_core::access::SavedTickets;
-use roundtable_core::batch::dataset::Format;
 use roundtable_core::codec::{self, at_most};
+use roundtable_core::dataset::Format;
 use roundtable_core::id::{PartitionId, SwarmId};
-use roundtable_core::ring::MAX_PARTITIONS;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::SwarmView;
+use roundtable_ring::MAX_PARTITIONS;
+use roundtable_wire::SwarmView;
 
 /// First bytes of every backup.
 pub const MAGIC: &[u8; 18] = b"roundtable backup\n";

@@ -29,5 +29,5 @@ pub use original::{Original, OriginalProbe, RestoreMode};
 pub use reader::{BackupReader, Index};
 pub(crate) use restore::{end_restore, restore_keys};
 pub(crate) use stale::fetch_copies;
-pub use stale::{LocalCopy, write_copies};
+pub use stale::write_copies;
 pub use time_off::{BackupAge, TimeOff};

@@ -17,8 +17,8 @@ use crate::routing::call::unexpected;
 use roundtable_core::access::{SavedTickets, Secret, TicketId};
 use roundtable_core::codec::at_most;
 use roundtable_core::id::SwarmId;
-use roundtable_core::wire::{AddLineage, GetLineage, Lineage, SwarmView};
 use roundtable_net::Ticket;
+use roundtable_wire::{AddLineage, GetLineage, Lineage, SwarmView};
 
 /// The most addresses of members in a backup.
 pub(crate) const MAX_ADDRESSES: usize = 16;

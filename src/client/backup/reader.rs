@@ -15,10 +15,10 @@ use super::file::{
 use super::original::{Original, Preamble};
 use roundtable_core::codec;
 use roundtable_core::id::{PartitionId, SwarmId};
-use roundtable_core::ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
-use roundtable_core::state_machine::{Excerpt, Restoring, StateMachine};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::MAX_PIECE_BYTES;
+use roundtable_ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
+use roundtable_state_machine::{Excerpt, Restoring, StateMachine};
+use roundtable_wire::MAX_PIECE_BYTES;
 
 /// Longest header, in bytes.
 const MAX_HEADER_BYTES: u32 = 4096;

@@ -26,13 +26,13 @@ use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
 use roundtable_core::access::SavedTickets;
-use roundtable_core::future::try_join_all;
 use roundtable_core::id::{FencingToken, PartitionId, SwarmId, Version};
-use roundtable_core::state_machine::{
+use roundtable_core::vec_map::VecMap;
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
     Reply,
 };
-use roundtable_core::vec_map::VecMap;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);

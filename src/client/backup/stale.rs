@@ -13,13 +13,13 @@ use super::file::{BackupContents, BackupMethod, Header, Section, Writer};
 use super::original::Preamble;
 use crate::handle::{Client, Error};
 use crate::routing::map::Map;
-use roundtable_core::future::join_all;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::replication::ReplicaCopy;
-use roundtable_core::ring::{Division, Span};
-use roundtable_core::state_machine::Frozen;
-use roundtable_core::wire::{ExportCopy, ListCopies, MAX_PIECE_BYTES};
+use roundtable_core::member::MemberState;
+use roundtable_net::future::join_all;
+use roundtable_ring::{Division, Span};
+use roundtable_state_machine::LocalCopy;
+use roundtable_wire::raft::ReplicaCopy;
+use roundtable_wire::{ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
@@ -88,15 +88,6 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let summary = BackupSummary { tickets: ticket_count, ..BackupSummary::of(header, &contents, &snapshots) };
     writer.section(&Section::Contents(contents)).await?;
     Ok((writer, summary, datasets))
-}
-
-/// A replica's state in this process.
-#[derive(Debug)]
-pub struct LocalCopy {
-    pub partition: PartitionId,
-    /// The number by which users know the partition.
-    pub number: PartitionId,
-    pub state: Frozen,
 }
 
 /// Writes a whole stale backup that has only these copies.

@@ -12,12 +12,13 @@ use super::*;
 use crate::handle::testing::{MS, Net, NodeBehaviour};
 use crate::handle::{Client, Error};
 use roundtable_core::id::{FencingToken, SwarmId, Version};
-use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{
+use roundtable_core::mutation::Mutation;
+use roundtable_net::testing::finds_in_time;
+use roundtable_state_machine::Entry;
+use roundtable_state_machine::{
     Database, Imported, Key, MAX_IMPORTED_BYTES, Operation, Part, StateMachine, logged,
 };
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 const OLD: SwarmId = SwarmId(7);
 const NEW: SwarmId = SwarmId(8);
@@ -444,7 +445,7 @@ async fn no_backup_has_a_write_without_those_before_it_and_no_writer_waits_for_l
         let (file, summary) = backup_of(&client).await.unwrap();
         let took = client.now().since(began);
         let count = |item| match item {
-            Imported::Key { value, .. } => roundtable_core::state_machine::integer(&value).unwrap(),
+            Imported::Key { value, .. } => roundtable_state_machine::integer(&value).unwrap(),
             other => panic!("{other:?}"),
         };
         let counts: Vec<_> = read_both_ways(&file).await.into_values().map(count).rev().collect();

@@ -1,8 +1,8 @@
 //! Counts the time since a backup against the times to live in it, as a restart counts the time that a swarm was off.
 
 use super::file::BackupContents;
-use roundtable_core::state_machine::Imported;
 use roundtable_core::time::Clock;
+use roundtable_state_machine::Imported;
 
 /// Whether the time since a backup counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

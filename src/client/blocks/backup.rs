@@ -13,8 +13,8 @@ use crate::backup::{
     restore_keys,
 };
 use crate::handle::{Client, Error};
-use roundtable_core::batch::dataset::SCRIPT_PREFIX;
-use roundtable_core::wire::Rpc;
+use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_net::Rpc;
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
 

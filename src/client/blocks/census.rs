@@ -12,11 +12,11 @@ use super::temporary::is_temporary;
 use super::transfer::BlockTransfer;
 use super::{DatasetError, Placement};
 use crate::handle::{Client, Error};
-use roundtable_core::batch::dataset::BlockId;
-use roundtable_core::future::{ALL_AT_ONCE, join_all, try_join_all};
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::state_machine::SealedDataset;
-use roundtable_core::wire::DatasetTally;
+use roundtable_net::future::{ALL_AT_ONCE, join_all, try_join_all};
+use roundtable_state_machine::SealedDataset;
+use roundtable_wire::DatasetTally;
 
 /// The manifests that are read at once. Their blocks are counted together.
 const MANIFESTS_AT_ONCE: usize = 64;

@@ -15,7 +15,8 @@ use super::transfer::{Answered, ROUND_LIMIT};
 use super::{BlockTransfer, Placement};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{BlockCopy, BlockRequest, BlockResponse, Rpc as _};
+use roundtable_net::Rpc as _;
+use roundtable_wire::{BlockCopy, BlockRequest, BlockResponse};
 
 /// A head has at least this time for each node of its chain. So a node goes round the next one before its own sender
 /// goes round it.

@@ -11,13 +11,14 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via, failure};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
-use roundtable_core::batch::dataset::{CutError, Format, Manifest};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::{DatasetId, NodeId, Version};
-use roundtable_core::state_machine::{
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_state_machine::{
     Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Replaces, Reply, SealedDataset,
 };
-use roundtable_core::wire::{BlockRefusal, BlockRequest, MemberView, Request, Rpc, RpcError};
+use roundtable_wire::{BlockRefusal, BlockRequest, MemberView, Request, RpcError};
 
 /// How long to wait for a node to note that a dataset is gone. Nodes that miss it find out by themselves.
 pub(super) const NOTICE_LIMIT: Duration = Duration::from_millis(500);
@@ -175,7 +176,7 @@ impl<R: Rpc> Dataset<R> {
         replaces: Replaces,
         format: Format,
     ) -> Result<DatasetWriter<R>, DatasetError> {
-        roundtable_core::state_machine::Key::from(&self.name[..]).check().map_err(Error::from)?;
+        roundtable_state_machine::Key::from(&self.name[..]).check().map_err(Error::from)?;
         let id = DatasetId(rand::random());
         DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format, Some(replaces)).await
     }
@@ -262,12 +263,12 @@ pub enum DatasetError {
     #[error("the record is not valid in the format {0}")]
     Record(Format),
     /// The data is longer than a dataset can be. No dataset was created.
-    #[error("the data has more than {} blocks", roundtable_core::batch::dataset::MAX_BLOCKS)]
+    #[error("the data has more than {} blocks", roundtable_core::dataset::MAX_BLOCKS)]
     TooLong,
     /// The partition of the name has reached its limit of datasets. No dataset was created.
     #[error(
         "too many datasets: a partition has at most {}, and fewer if they are very large; delete some",
-        roundtable_core::state_machine::MAX_DATASETS
+        roundtable_state_machine::MAX_DATASETS
     )]
     TooMany,
     /// Fewer than a majority of its replicas stored a block before the deadline, or a block was lost before the dataset

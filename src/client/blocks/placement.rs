@@ -6,13 +6,13 @@
 use std::fmt;
 
 use crate::layout::Layout;
-use roundtable_core::batch::dataset::BlockId;
-use roundtable_core::gossip::MemberState;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
+use roundtable_core::member::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
+use roundtable_wire::{MemberView, SwarmView};
 
 /// The arcs of the ring of blocks. Part of level 2.
 const ARCS: u32 = 1024;

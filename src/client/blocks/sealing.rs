@@ -18,13 +18,13 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use super::dataset::{NOTICE_LIMIT, tell_members};
 use super::{BlockTransfer, DatasetError, Placement};
 use crate::handle::{Client, Error, failure};
-use roundtable_core::batch::dataset::{BlockId, BlockInfo, Manifest, UNSEALED_TTL};
+use roundtable_core::dataset::{BlockId, BlockInfo, Manifest, UNSEALED_TTL};
 use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Operation, Replaces, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{BlockRefusal, BlockRequest};
+use roundtable_state_machine::{Operation, Replaces, Reply};
+use roundtable_wire::{BlockRefusal, BlockRequest};
 
 /// Time between two signs of life of a writer.
 const KEEP_INTERVAL: Duration = Duration::from_secs(60);

@@ -13,14 +13,15 @@ use super::{DatasetError, Evidence, Placement};
 use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use roundtable_core::access::Rights;
-use roundtable_core::batch::dataset::{BlockId, BlockInfo};
+use roundtable_core::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
+use roundtable_net::Rpc;
+use roundtable_wire::{
     BlockCopy, BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, MAX_VERIFIED_BLOCKS, Refusal,
-    Request, Response, Rpc, RpcError,
+    Request, Response, RpcError,
 };
 
 /// A placement older than this is refreshed before the next block.

@@ -16,13 +16,13 @@ use super::sealing::{Confirmed, keep_alive};
 use super::{BlockTransfer, DatasetError, give_up};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
-use roundtable_core::batch::dataset::{
+use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, MAX_RECORD_BYTES,
     Manifest,
 };
 use roundtable_core::id::{DatasetId, Version};
-use roundtable_core::state_machine::Replaces;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::Replaces;
 
 /// Blocks that one writer sends in parallel.
 const MAX_UNDER_WAY: usize = 4;

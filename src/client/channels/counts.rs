@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Topics;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
-use roundtable_core::wire::{ChannelRequest, ChannelResponse, MAX_TOPICS, Topic, TopicKind};
+use roundtable_wire::{ChannelRequest, ChannelResponse, MAX_TOPICS, Topic, TopicKind};
 
 impl Topics {
     /// How many clients of other servers get a message to this channel.

@@ -17,12 +17,13 @@ use super::rules::{FAREWELL, LOOK_INTERVAL, MAILBOX_TTL, MAX_MAILBOXES, MAX_TOPI
 use super::topics::Changes;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
-    ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Request, Response, Rpc, RpcError,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::MAX_DEADLINE;
+use roundtable_wire::{
+    ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Request, Response, RpcError,
     SwarmView, Topic,
 };
 

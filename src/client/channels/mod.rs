@@ -41,10 +41,11 @@ use crate::handle::{Client, Error, KeyError};
 use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::unexpected;
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::LimitError;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    ChannelMessage, ChannelRequest, ChannelResponse, Refusal, Request, Response, Rpc, RpcError, SwarmView,
+use roundtable_net::Rpc;
+use roundtable_state_machine::LimitError;
+use roundtable_wire::{
+    ChannelMessage, ChannelRequest, ChannelResponse, Refusal, Request, Response, RpcError, SwarmView,
 };
 
 /// Longest name of a channel and its message together, in bytes.

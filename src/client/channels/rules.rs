@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::glob::{self, MAX_PATTERN_BYTES};
-use roundtable_core::state_machine::{LimitError, MAX_KEY_BYTES};
-use roundtable_core::wire::{ChannelMessage, Refusal, Response, Topic, TopicKind};
+use roundtable_state_machine::{LimitError, MAX_KEY_BYTES};
+use roundtable_wire::{ChannelMessage, Refusal, Response, Topic, TopicKind};
 
 /// Maximum number of mailboxes, per node.
 pub const MAX_MAILBOXES: usize = 16 * 1024;

@@ -11,7 +11,8 @@ use super::rules::{candidates, channel_of, check, length};
 use super::{Delivery, Topics, glob};
 use crate::handle::{Client, Error, KeyErrorKind};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{ChannelMessage, Rpc, Topic};
+use roundtable_net::Rpc;
+use roundtable_wire::{ChannelMessage, Topic};
 
 /// Messages that wait for one subscriber.
 const MAX_UNREAD: usize = 16 * 1024;

@@ -10,7 +10,8 @@ use futures::future::BoxFuture;
 use super::rules::check;
 use super::subscribers::Subscriber;
 use crate::handle::{Client, Error, KeyError};
-use roundtable_core::wire::{ChannelMessage, ChannelRequest, Request, Rpc, Topic, TopicKind};
+use roundtable_net::Rpc;
+use roundtable_wire::{ChannelMessage, ChannelRequest, Request, Topic, TopicKind};
 
 /// # Channels and shards
 impl<R: Rpc> Client<R> {
@@ -20,7 +21,7 @@ impl<R: Rpc> Client<R> {
     /// channels.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// # use roundtable_client::{KeyError, KeyErrorKind};
     /// use futures::StreamExt as _;
     ///

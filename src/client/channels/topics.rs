@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use super::Delivery;
 use super::rules::MAILBOX_TTL;
 use crate::handle::Error;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_core::member::MemberState;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{MAX_TOPICS, SwarmView, Topic, TopicKind};
+use roundtable_wire::{MAX_TOPICS, SwarmView, Topic, TopicKind};
 
 /// The topics of a client or a Redis port. [`Topics::receive`] tells the members, and fetches the messages.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use super::NODES_TO_DIAL;
 use crate::handle::ClientState;
 use crate::invite::swarm_at;
 use roundtable_core::access::Secret;
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
 use roundtable_net::rendezvous::{LocalSecret, Registration, Rendezvous};
 use roundtable_net::{Net, NetEvent, Ticket, nearby};
 

@@ -12,10 +12,11 @@ use tokio::time::timeout;
 
 use super::{ClientInbound, new_client};
 use crate::handle::Client;
-use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
-use roundtable_core::state_machine::Operation;
-use roundtable_core::wire::{MemberView, Rpc, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_net::{Identity, Net, NetConfig, Role};
+use roundtable_state_machine::Operation;
+use roundtable_wire::{MemberView, SwarmView};
 
 /// The longest that all releases of one client delay the end of its runtime.
 const LIMIT: Duration = Duration::from_secs(1);

@@ -24,11 +24,11 @@ use crate::routing::any_rpc::Erasable;
 use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::access::Secret;
-use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
 use roundtable_net::{
     Cause, Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER,
     Ticket, Unhandled, canonical, rendezvous,
@@ -426,7 +426,7 @@ impl Client<Net> {
     /// If no node of the swarm can be reached.
     ///
     /// ```no_run
-    /// # use roundtable_client::Client;
+    /// # use crate::Client;
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let client = Client::connect("192.168.1.7:7400").await?;
     /// client.put("greeting", "hello").await?;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use roundtable_core::access::Rights;
+use roundtable_core::data_dir::DataError;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
-use roundtable_core::storage::DataError;
+use roundtable_ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
 
 use crate::jobs::ProgramsError;
 use roundtable_net::{Interfaces, NetError, Ticket, TicketError};
@@ -153,7 +153,7 @@ pub enum StartError {
     },
     /// Labels that are not allowed.
     #[error(transparent)]
-    Label(#[from] roundtable_core::wire::LabelError),
+    Label(#[from] roundtable_wire::LabelError),
 }
 
 impl StartError {

@@ -8,7 +8,6 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::handle::testing;
-use roundtable_core::wire;
 use roundtable_net::{Heartbeat, PortPolicy};
 
 /// Time limit for everything that must happen. Only a failing test waits that long.
@@ -23,9 +22,10 @@ impl Inbound for Leader {
     fn link_down(&self, _: NodeId, _: &str) {}
 
     fn request(&self, _: NodeId, body: Bytes, respond: Responder, _: Unhandled) {
-        let (swarm, request) = (self.0.clone(), wire::decode(&body).unwrap());
+        let (swarm, request) = (self.0.clone(), roundtable_wire::decode(&body).unwrap());
         self.1.spawn(async move {
-            respond.send(wire::encode(&swarm.call(testing::node(1), request, SOON).await.unwrap()));
+            respond
+                .send(roundtable_wire::encode(&swarm.call(testing::node(1), request, SOON).await.unwrap()));
         });
     }
 

@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 
 use super::watchdog::{Watchdog, free_woken_task};
 use super::{CallOptions, Client};
-use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
 
 /// A client's runtime, and the tasks that no handle of the user owns.
 #[derive(Debug)]

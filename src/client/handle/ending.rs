@@ -19,9 +19,10 @@ use tokio_util::task::TaskTracker;
 use super::{Client, ClientState, Error};
 use crate::locks::TrackedRelease;
 use crate::routing::call::{Action, Call};
-use roundtable_core::state_machine::Operation;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Rpc, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_state_machine::Operation;
+use roundtable_wire::SwarmView;
 
 /// How long an end waits for clean-ups: longer than a failover.
 const CLEAN_UP_LIMIT: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use roundtable_core::access::Rights;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::LimitError;
+use roundtable_state_machine::LimitError;
 
 /// Why an operation failed. [`Error::outcome`] says whether it may have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

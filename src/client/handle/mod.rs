@@ -37,9 +37,9 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::map::{Map, PartitionRef};
 use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
-use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
 use crate::routing::ask_node::ask;
 use crate::routing::call::{Action, Call, Lanes, unexpected};
@@ -49,7 +49,8 @@ use crate::routing::session::Session;
 use background::Background;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Consistency, Listed, Names, Request, Routes, Rpc, SwarmView, View};
+use roundtable_net::Rpc;
+use roundtable_wire::{Consistency, Listed, Names, Request, Routes, SwarmView, View};
 
 /// Default deadline of an operation.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -65,7 +66,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// Most programs need [`get`](Self::get), [`put`](Self::put), [`watch`](Self::watch) and [`lock`](Self::lock):
 ///
 /// ```no_run
-/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// use futures::TryStreamExt as _;
 ///
 /// let yesterday = client.get("menu/today").await?.map(|entry| entry.value);
@@ -90,7 +91,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// machine's login: give it a ticket from `roundtable ticket --rights write`.
 ///
 /// ```no_run
-/// # use roundtable_client::Client;
+/// # use crate::Client;
 /// #[derive(Clone)]
 /// struct Shop {
 ///     client: Client,
@@ -109,7 +110,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// `block_on`, so it loses them.
 ///
 /// ```no_run
-/// # use roundtable_client::Client;
+/// # use crate::Client;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
 /// let client = runtime.block_on(Client::connect(std::env::var("TICKET")?))?;
@@ -259,7 +260,7 @@ impl CallOptions {
     };
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
-        if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
+        if request.is_allowed(&self.rights) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Client;
-use roundtable_core::future::Boxed;
 use roundtable_core::time::Timestamp;
+use roundtable_net::future::Boxed;
 use tracing::warn;
 
 /// Pause between two attempts.

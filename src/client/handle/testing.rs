@@ -18,17 +18,17 @@ use rand::SeedableRng;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::PartitionId;
 use roundtable_core::level::Level;
-use roundtable_core::replication::{BlockedClients, ClientWrite, LeaseTable};
-use roundtable_core::ring::{Division, Growth, RingPosition};
-use roundtable_core::state_machine::{
+use roundtable_core::member::MemberState;
+use roundtable_core::sync::lock;
+use roundtable_replication::{BlockedClients, ClientWrite, LeaseTable};
+use roundtable_ring::{Division, Growth, RingPosition};
+use roundtable_state_machine::{
     Abort, Activity, ChangesPage, ChangesQuery, Command, Cut, Decision, Imported, Key, MAX_LISTED, Origin,
     PartitionTime, Position, StateMachine, Transacted, Verdict, Want, Watch,
 };
-use roundtable_core::sync::lock;
-use roundtable_core::wire::{
+use roundtable_wire::{
     ChannelRequest, MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError,
 };
 
@@ -576,7 +576,7 @@ impl World {
         }
     }
 
-    fn mark(&self, partition: PartitionId) -> roundtable_core::state_machine::PartitionMark {
+    fn mark(&self, partition: PartitionId) -> roundtable_state_machine::PartitionMark {
         let changed = self.changed.get(&partition).copied().unwrap_or(0);
         self.partitions[partition.0 as usize].mark(1, self.index, changed)
     }

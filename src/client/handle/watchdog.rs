@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
+use roundtable_net::future::boxed;
 use tracing::warn;
 
 /// Time between two empty tasks: the longest that one blocked worker stops the others.

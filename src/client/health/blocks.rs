@@ -14,10 +14,10 @@ use std::time::Duration;
 use super::Purpose;
 use crate::blocks::{Census, Evidence};
 use crate::handle::{Client, Error};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::wire::{BlockCount, BlockRefusal, CountBlocks, DatasetTally, PeerBlocks};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{BlockCount, BlockRefusal, CountBlocks, DatasetTally, PeerBlocks};
 
 /// How long a member has to respond. It may take a second to bring its count up to date.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
@@ -161,7 +161,7 @@ mod tests {
     use crate::health::may_stop::{MayStop, Obstacle};
     use crate::report::testing::node;
     use crate::report::view::name;
-    use roundtable_core::wire::CopyGroup;
+    use roundtable_wire::CopyGroup;
 
     /// The counts of five nodes. The first has ten blocks, which it has also found on these others.
     fn counts(others: &[u8]) -> BTreeMap<NodeId, BlockCount> {

@@ -19,11 +19,11 @@ use super::votes::SwarmVotes;
 use crate::handle::Client;
 use crate::layout::Layout;
 use crate::report::rivals;
-use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Describe, Diagnosis, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
+use roundtable_wire::{Describe, Diagnosis, NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to say whether its disk hangs.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);

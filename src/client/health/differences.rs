@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use crate::handle::{Client, Error};
 use crate::report::plural::counted;
 use crate::report::view::name;
-use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::replication::StateDigest;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{GetVerification, NodeStatus, ReplicaDigests, SwarmView, Verification, Verify};
+use roundtable_net::future::join_all;
+use roundtable_wire::raft::StateDigest;
+use roundtable_wire::{GetVerification, NodeStatus, ReplicaDigests, SwarmView, Verification, Verify};
 
 /// How long a member has to say what it knows.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

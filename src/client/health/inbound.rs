@@ -5,10 +5,11 @@ use std::time::Duration;
 use rand::seq::IteratorRandom as _;
 
 use crate::handle::Client;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{DialBack, Listed as _, MemberView, NodeStatus, Rpc as _, SwarmView};
-use roundtable_net::ip_in;
+use roundtable_core::multiaddr::ip_in;
+use roundtable_net::Rpc as _;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{DialBack, Listed as _, MemberView, NodeStatus, SwarmView};
 
 /// How many members are asked.
 const WITNESSES: usize = 2;

@@ -11,10 +11,10 @@ use tokio::time::sleep;
 use super::replicas::Replicas;
 use crate::handle::Client;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, PartitionStatus};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{NodeStatus, PartitionStatus};
 
 /// The time in which a voter must get what its leader had.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use crate::handle::Client;
 use crate::report::plural::counted;
 use crate::report::units;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{GetLoad, MemoryStatus, NodeLoad};
+use roundtable_wire::{GetLoad, MemoryStatus, NodeLoad};
 
 /// The load of one node. `None`: it has not said.
 #[derive(Debug)]

@@ -17,8 +17,8 @@ use crate::handle::Client;
 use crate::report::units;
 use crate::report::view::{alive, missing_text, name};
 use roundtable_core::id::NodeId;
-use roundtable_core::ring::ReplicaCount;
-use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmView};
+use roundtable_ring::ReplicaCount;
+use roundtable_wire::{NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -348,8 +348,8 @@ impl Obstacle {
 mod tests {
     use super::*;
     use crate::report::testing::{joint_replica, member, node, replica, status, view};
-    use roundtable_core::gossip::MemberState;
-    use roundtable_core::wire::StorageStatus;
+    use roundtable_core::member::MemberState;
+    use roundtable_wire::StorageStatus;
 
     /// A swarm of two partitions with these voters.
     fn swarm(members: &[u8], voters: [&[u8]; 2]) -> (SwarmView, Vec<NodeStatus>) {
@@ -447,7 +447,7 @@ mod tests {
     #[test]
     fn members_without_data_count_for_nothing() {
         let mut swarm = swarm(&[1, 2], [&[1, 2], &[1, 2]]);
-        swarm.0.members.push(roundtable_core::wire::MemberView { weight: 0, on_ring: false, ..member(3) });
+        swarm.0.members.push(roundtable_wire::MemberView { weight: 0, on_ring: false, ..member(3) });
         assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Few(2, " with data")));
         let text = judge(&swarm).short();
         assert!(text.contains("there are only 2 with data") && text.len() <= 80, "{text}");

@@ -9,9 +9,9 @@ use crate::handle::Client;
 use crate::layout::Layout;
 use crate::report::units::first_few;
 use crate::report::view::name;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
+use roundtable_core::member::MemberState;
+use roundtable_wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 
 /// The voters that a node has no link with, in its partitions without a quorum.
 pub fn voters(status: &NodeStatus) -> BTreeSet<NodeId> {
@@ -150,8 +150,8 @@ pub async fn count_without_majority(
 mod tests {
     use super::*;
     use crate::report::testing::{client_of, joint_replica, member, node, replica, status, view};
-    use roundtable_core::ring::Host;
-    use roundtable_core::wire::{PartitionStatus, Rival, RivalKind};
+    use roundtable_ring::Host;
+    use roundtable_wire::{PartitionStatus, Rival, RivalKind};
 
     #[test]
     fn each_outage_is_named_by_its_cause() {

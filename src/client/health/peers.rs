@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::handle::Client;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{GetLoad, Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{GetLoad, Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
 
 /// How long a node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -106,7 +106,7 @@ impl MemberHealth {
 mod tests {
     use super::*;
     use crate::report::testing::node;
-    use roundtable_core::wire::PeerView;
+    use roundtable_wire::PeerView;
 
     #[test]
     fn an_unsteady_node_that_is_asked_does_not_blame_the_others() {

@@ -15,9 +15,9 @@ use crate::report::plural::counted;
 use crate::report::rivals;
 use crate::report::units::{first_few, partitions};
 use crate::report::view::{alive, missing_text, name};
-use roundtable_core::gossip::{MemberState, SMALL_SWARM};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{BlockRefusal, Diagnosis, NodeStatus, SwarmView};
+use roundtable_core::member::{MemberState, SMALL_SWARM};
+use roundtable_wire::{BlockRefusal, Diagnosis, NodeStatus, SwarmView};
 
 /// Something that stays wrong until a user acts. It serialises as the JSON of all answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -374,7 +374,7 @@ mod tests {
     use crate::health::peers::PeerHealth;
     use crate::layout::Layout;
     use crate::report::testing::{member, node, replica, status, view};
-    use roundtable_core::wire::{PartitionStatus, StorageStatus};
+    use roundtable_wire::{PartitionStatus, StorageStatus};
 
     fn kinds(view: &SwarmView, links: [&[u8]; 3], hidden: &[u8]) -> Vec<ProblemKind> {
         let linked = |(number, links): (u8, &[u8])| NodeStatus {

@@ -1,7 +1,7 @@
 //! What each user of a checkup leaves out, and why. No other place may leave out a fact.
 
-use roundtable_core::gossip::SMALL_SWARM;
-use roundtable_core::wire::SwarmView;
+use roundtable_core::member::SMALL_SWARM;
+use roundtable_wire::SwarmView;
 
 /// How many members of a large swarm judge it for `/metrics`. With all, each scrape would link every member with every other.
 const JUDGES: usize = 3;

@@ -28,13 +28,14 @@ use crate::layout::Layout;
 use crate::report::plural::some_of;
 use crate::report::view::{missing_text, name};
 use crate::report::{names, units};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::ring::DEFAULT_REPLICAS;
-use roundtable_core::wire::{
-    Describe, GetStartPhase, Listed as _, MemberView, NodeStatus, NoteReady, PartitionStatus, Rpc as _,
-    StartPhase, Status, SwarmState, SwarmView,
+use roundtable_core::member::MemberState;
+use roundtable_net::Rpc as _;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_ring::DEFAULT_REPLICAS;
+use roundtable_wire::{
+    Describe, GetStartPhase, Listed as _, MemberView, NodeStatus, NoteReady, PartitionStatus, StartPhase,
+    Status, SwarmState, SwarmView,
 };
 
 /// How long a probe waits for an election, and the pause between its looks.

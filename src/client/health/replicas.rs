@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::replication::Quorum;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, PartitionStatus};
+use roundtable_wire::raft::Quorum;
+use roundtable_wire::{NodeStatus, PartitionStatus};
 
 /// The replicas of a partition on the nodes that answer.
 // Invariant: the freshest comes first.

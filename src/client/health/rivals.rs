@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::handle::Client;
 use crate::report::rivals::cause;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Diagnose, Diagnosis};
+use roundtable_wire::{Diagnose, Diagnosis};
 
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

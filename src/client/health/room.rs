@@ -2,7 +2,7 @@
 
 use crate::report::units;
 use crate::report::view::name;
-use roundtable_core::wire::{MemoryStatus, NodeStatus};
+use roundtable_wire::{MemoryStatus, NodeStatus};
 
 /// A warning if the other members lack the memory to rebuild a lost node's replicas. With no more members than
 /// replicas, nothing is rebuilt anyway.
@@ -14,10 +14,8 @@ pub(super) fn warning(statuses: &[NodeStatus], replicas: usize) -> Option<String
     let one_copy = needed.div_ceil(replicas as u64);
     let room = |MemoryStatus { limit, used, .. }: MemoryStatus| {
         let is_light = limit < largest.memory.limit / 2;
-        let share = roundtable_core::replication::room_for_replicas(
-            usize::try_from(limit).unwrap_or(usize::MAX),
-            is_light,
-        );
+        let share =
+            roundtable_wire::raft::room_for_replicas(usize::try_from(limit).unwrap_or(usize::MAX), is_light);
         (share as u64).max(used).min(one_copy)
     };
     let others = statuses.iter().filter(|status| status.node != largest.node);

@@ -15,9 +15,9 @@ use crate::layout::Layout;
 use crate::report::units;
 use crate::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::ring::{Domain, DomainName};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, SwarmView};
+use roundtable_ring::{Domain, DomainName};
+use roundtable_wire::{NodeStatus, SwarmView};
 
 /// What may stop now.
 #[derive(Debug, Clone)]
@@ -271,8 +271,8 @@ mod tests {
     use crate::health::differences::Differences;
     use crate::report::testing::{node, replica, status, view};
     use roundtable_core::level::Level;
-    use roundtable_core::ring::Host;
-    use roundtable_core::wire::PartitionStatus;
+    use roundtable_ring::Host;
+    use roundtable_wire::PartitionStatus;
 
     /// The health of a swarm whose members are on these machines, and whose only partition is on the first three.
     fn health(machines: &str, zones: &str, spreads: bool) -> Health {

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use super::checkup::refuses_writes;
 use super::replicas::Replicas;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::replication::Quorum;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState};
+use roundtable_wire::raft::Quorum;
+use roundtable_wire::{NodeStatus, PartitionStatus, SwarmState};
 
 /// What the members that have answered say about all partitions.
 #[derive(Debug)]
@@ -156,7 +156,7 @@ fn lacks_term(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
 mod tests {
     use super::*;
     use crate::report::testing::{node, replica, status};
-    use roundtable_core::wire::StorageStatus;
+    use roundtable_wire::StorageStatus;
 
     /// Whether one partition is lost, and at risk, without node 1.
     fn without_first(running: &[u8], voters: &[u8], has_quorum: bool, hands_over: bool) -> (usize, usize) {

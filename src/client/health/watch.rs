@@ -9,7 +9,7 @@ use super::{Checkup, Purpose};
 use crate::handle::Client;
 use crate::report::names::named_view;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_wire::{MemberView, SwarmView};
 
 /// First pause between two checks of a [`MayStopWatch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
@@ -109,7 +109,7 @@ fn next_check(mut backoff: Backoff) -> (Instant, Backoff) {
 #[tokio::test(start_paused = true)]
 async fn without_an_event_a_change_is_reported_within_a_minute_but_only_if_it_lasts() {
     use crate::report::testing::{client_of, node, replica, status, view};
-    use roundtable_core::wire::{NodeStatus, PartitionStatus, StorageStatus};
+    use roundtable_wire::{NodeStatus, PartitionStatus, StorageStatus};
 
     let start = Instant::now();
     let statuses = move || {
@@ -144,7 +144,7 @@ async fn without_an_event_a_change_is_reported_within_a_minute_but_only_if_it_la
 fn an_outage_is_reported_once_even_if_the_last_check_saw_an_election() {
     let mut view = crate::report::testing::view(3);
     let election = Report::new(MayStop::Needed(Obstacle::NoQuorum(1)), &view);
-    view.members[2].state = roundtable_core::gossip::MemberState::Dead;
+    view.members[2].state = roundtable_core::member::MemberState::Dead;
     let outage = Report::new(MayStop::Needed(Obstacle::NoQuorum(2)), &view);
     assert!(outage.is_news_after(&election));
     assert!(!outage.is_news_after(&outage) && !election.is_news_after(&outage));

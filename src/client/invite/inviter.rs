@@ -10,7 +10,8 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{InvitationState, InviteRequest, Refusal, Request, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_wire::{InvitationState, InviteRequest, Refusal, Request, Response};
 
 /// A request waits this long for news.
 const WAIT_MS: u32 = 5_000;

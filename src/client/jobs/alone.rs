@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 use super::merge::Failed;
 use super::stream::{MadeRuns, SortStream};
 use super::{SortError, SortSummary};
-use roundtable_core::batch::dataset::{DatasetSummary, Format};
-use roundtable_core::batch::sort::{Fingerprint, InputBlock, Order, sort_into_run};
-use roundtable_core::batch::table::Tally;
-use roundtable_core::future::spawn_blocking;
+use roundtable_compute::sort::{Fingerprint, InputBlock, Order, sort_into_run};
+use roundtable_compute::table::Tally;
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::id::DatasetId;
-use roundtable_core::wire::{MAX_RUNS, WorkError};
+use roundtable_net::future::spawn_blocking;
+use roundtable_wire::{MAX_RUNS, WorkError};
 
 /// Memory to sort one run. The records of the next are read meanwhile.
 const RUN_BYTES: usize = 64 * 1024 * 1024;
@@ -149,7 +149,7 @@ mod tests {
     use futures::TryStreamExt as _;
 
     use super::*;
-    use roundtable_core::batch::sort::Key;
+    use roundtable_compute::sort::Key;
 
     /// Each text takes the memory of a whole run.
     async fn runs(order: Order, texts: &[&str]) -> Runs {

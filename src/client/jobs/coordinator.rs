@@ -15,14 +15,15 @@ use super::limits::{CALLS_PER_TASK, MAX_SLOTS};
 use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
 use crate::handle::{Client, Error};
-use roundtable_core::batch::dataset::{BlockId, Manifest};
-use roundtable_core::future::boxed;
+use roundtable_core::dataset::{BlockId, Manifest};
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
-    Capacity, InputRef, MapInput, ProgramRef, Refusal, Request, Response, Rpc, RpcError, WorkError,
-    WorkRequest, WorkResponse,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_wire::{
+    Capacity, InputRef, MapInput, ProgramRef, Refusal, Request, Response, RpcError, WorkError, WorkRequest,
+    WorkResponse,
 };
 
 /// Tasks of one job that a node runs in parallel, unless it has told of more processors.
@@ -89,7 +90,7 @@ impl From<DatasetError> for JobFailure {
 
 /// The blocks of a dataset as the input of a job.
 pub(super) fn input_of(manifest: &Manifest) -> Vec<InputRef> {
-    let block = |(position, info): (u32, &roundtable_core::batch::dataset::BlockInfo)| InputRef {
+    let block = |(position, info): (u32, &roundtable_core::dataset::BlockInfo)| InputRef {
         position,
         block: BlockId { dataset: manifest.id, number: info.number },
         info: *info,

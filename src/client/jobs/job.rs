@@ -6,7 +6,7 @@
 //! repeated on other nodes.
 //!
 //! **Method.** The [`coordinator`](super::coordinator) assigns the tasks ([`map_reduce`](super::map_reduce)) to nodes.
-//! [`compute`](roundtable_core::batch::compute) explains programs, and how pairs get from `map` to `reduce`.
+//! [`compute`](roundtable_compute::programs) explains programs, and how pairs get from `map` to `reduce`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,17 +27,18 @@ use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,
 };
-use roundtable_core::batch::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
-use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
+use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
-use roundtable_core::state_machine::MAX_KEY_BYTES;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
-    Capacity, Cut, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, ProgramRef, Rpc, WorkError,
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
+use roundtable_state_machine::MAX_KEY_BYTES;
+use roundtable_wire::{
+    Capacity, Cut, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, ProgramRef, WorkError,
     WorkRequest, WorkResponse,
 };
 

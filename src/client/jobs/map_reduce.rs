@@ -14,13 +14,13 @@ use super::plan::{Attempt, Made, Next, Part, Parts, Progress, Sizes, cut_blocks}
 use super::{FailedRecord, JobError, JobProgress, JobStage, JobSummary, slices};
 use crate::blocks::Placement;
 use crate::handle::Client;
-use roundtable_core::batch::compute::{ProgramError, Shape};
-use roundtable_core::batch::dataset::{BlockInfo, Format, Manifest};
-use roundtable_core::batch::sort::{Fingerprint, RunPart};
+use roundtable_compute::programs::{ProgramError, Shape};
+use roundtable_compute::sort::{Fingerprint, RunPart};
+use roundtable_core::dataset::{BlockInfo, Format, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId, PartitionId};
-use roundtable_core::ring::Division;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
+use roundtable_ring::Division;
+use roundtable_wire::{
     Cut, Destination, InputRef, MAX_RANGES, MAX_RUNS, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest,
     WorkResponse,
 };

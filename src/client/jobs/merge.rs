@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::shuffle::{CutShort, Filler, NotTaken};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::sort::{Fingerprint, Merge, MergeError, Order};
-use roundtable_core::batch::table::Restorer;
-use roundtable_core::wire::{MAX_TOLD_KEY_BYTES, RunRef, WorkError};
+use roundtable_compute::sort::{Fingerprint, Merge, MergeError, Order};
+use roundtable_compute::table::Restorer;
+use roundtable_core::dataset::Format;
+use roundtable_wire::{MAX_TOLD_KEY_BYTES, RunRef, WorkError};
 
 /// Checksums of a merged range.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The error of a node's programs. It is here because [`StartError`](crate::StartError) contains it.
 
-use roundtable_core::batch::compute::ProgramName;
+use roundtable_compute::programs::ProgramName;
 
 /// Why programs cannot be registered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -11,7 +11,7 @@ use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::blocks::{BlockTransfer, Placement};
 use crate::handle::Client;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
 
 /// A member counts as lost after this time without a link.
 const LOST_AFTER: Duration = Duration::from_secs(2);

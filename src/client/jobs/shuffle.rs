@@ -15,11 +15,12 @@ use tokio::task::JoinSet;
 use crate::blocks::BLOCK_LIMIT;
 use crate::handle::Client;
 use crate::routing::any_rpc::AnyRpc;
-use roundtable_core::batch::dataset::{Block, Format, MAX_BLOCK_BYTES};
-use roundtable_core::future::boxed;
+use roundtable_core::dataset::{Block, Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
-use roundtable_core::wire::{
-    MAX_PART_BYTES, Refusal, Request, Response, Rpc, RpcError, RunRef, WorkRequest, WorkResponse,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_wire::{
+    MAX_PART_BYTES, Refusal, Request, Response, RpcError, RunRef, WorkRequest, WorkResponse,
 };
 
 /// Parts of a run that wait to be merged, beside the one being merged and the one being fetched.

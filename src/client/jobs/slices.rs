@@ -6,7 +6,7 @@
 use std::num::NonZeroU32;
 
 use super::plan::Part;
-use roundtable_core::wire::{InputRef, Slice};
+use roundtable_wire::{InputRef, Slice};
 
 /// Tasks for each processor: the last one adds at most a sixteenth to the job's time.
 const TASKS_PER_SLOT: u64 = 16;
@@ -58,7 +58,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use roundtable_core::batch::dataset::{BlockId, BlockInfo};
+    use roundtable_core::dataset::{BlockId, BlockInfo};
     use roundtable_core::id::DatasetId;
 
     #[test]

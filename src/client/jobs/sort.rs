@@ -28,14 +28,13 @@ use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, Placement, give_u
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;
-use roundtable_core::batch::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
-use roundtable_core::batch::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
-use roundtable_core::batch::table::{Keying, Tally};
-use roundtable_core::future::{Boxed, boxed, try_join_all};
+use roundtable_compute::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
+use roundtable_compute::table::{Keying, Tally};
+use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
-use roundtable_core::wire::{
-    InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, Rpc, WorkError, WorkRequest, WorkResponse,
-};
+use roundtable_net::Rpc;
+use roundtable_net::future::{Boxed, boxed, try_join_all};
+use roundtable_wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, WorkError, WorkRequest, WorkResponse};
 
 /// Most blocks of the input to sample.
 const SAMPLED_BLOCKS: usize = 128;

@@ -15,11 +15,11 @@ use super::merge::{Failed, Summed, merge};
 use super::shuffle::{Fetching, Filler};
 use super::{SortError, SortSummary};
 use crate::handle::Client;
-use roundtable_core::batch::dataset::Block;
-use roundtable_core::batch::sort::{Fingerprint, Order};
-use roundtable_core::future::{Boxed, boxed, spawn_blocking};
+use roundtable_compute::sort::{Fingerprint, Order};
+use roundtable_core::dataset::Block;
 use roundtable_core::id::{JobId, SwarmId};
-use roundtable_core::wire::{RunRef, WorkError};
+use roundtable_net::future::{Boxed, boxed, spawn_blocking};
+use roundtable_wire::{RunRef, WorkError};
 
 /// The output of a sort, while it is being merged; created by [`Sort::stream`](crate::jobs::Sort::stream).
 pub struct SortStream {

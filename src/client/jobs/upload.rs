@@ -8,9 +8,10 @@ use sha2::{Digest, Sha256};
 
 use crate::blocks::DatasetError;
 use crate::handle::{Client, Outcome};
-use roundtable_core::batch::compute::{MAX_COMPONENT_BYTES, ProgramError};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::wire::{ProgramRef, Rpc};
+use roundtable_compute::programs::{MAX_COMPONENT_BYTES, ProgramError};
+use roundtable_core::dataset::Format;
+use roundtable_net::Rpc;
+use roundtable_wire::ProgramRef;
 
 /// Prefix of the names of datasets that are programs; the hash follows.
 const PREFIX: &str = ".program/";
@@ -119,5 +120,5 @@ async fn checked(component: Vec<u8>) -> Result<Vec<u8>, ProgramError> {
         // This machine cannot compile it, but nodes may.
         Err(_) => Ok(component),
     };
-    roundtable_core::future::spawn_blocking(check).await.map_err(ProgramError::component)?
+    roundtable_net::future::spawn_blocking(check).await.map_err(ProgramError::component)?
 }

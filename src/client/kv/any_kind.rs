@@ -7,8 +7,8 @@ use super::listing::{ListOptions, sorted};
 use super::watch::{KeyChange, Watcher};
 use crate::handle::{Client, Error};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_state_machine::Entry;
+use roundtable_state_machine::collection::AnyEntry;
 
 /// A [`KeyChange`] of a key of any kind.
 #[derive(Debug)]

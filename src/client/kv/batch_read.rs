@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use crate::handle::Client;
 use crate::routing::map::{Map, PartitionRef};
-use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::state_machine::{Answer, Entry, Key, Query, Stamp};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_GLANCED, Request, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_net::future::join_all;
+use roundtable_state_machine::{Answer, Entry, Key, Query, Stamp};
+use roundtable_wire::{MAX_GLANCED, Request, Response};
 
 /// A silent leader leaves most of the deadline for the reads that follow.
 const TIMEOUT: Duration = Duration::from_millis(400);

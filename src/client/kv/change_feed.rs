@@ -19,10 +19,10 @@ use super::watch::KeyState;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_core::state_machine::{Answer, Key, Position, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
+use roundtable_net::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_state_machine::{Answer, Key, Position, Query};
 
 /// Most changed keys of a partition that a watch has yet to read. Beyond them, it lists the keys again.
 const MAX_UNREAD_KEYS: usize = 256;

@@ -5,10 +5,8 @@ use rand::RngExt as _;
 use crate::handle::{Client, Error, failure};
 use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::{
-    Answer, Edited, Edits, Entry, Key, Operation, Query, Reply, Want, Watch,
-};
 use roundtable_core::sync::lock;
+use roundtable_state_machine::{Answer, Edited, Edits, Entry, Key, Operation, Query, Reply, Want, Watch};
 
 impl Client {
     /// Reads a key of any database that may be read far more often than it is written.

@@ -9,8 +9,8 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, failure, ttl_ms, version};
 use crate::routing::call::{Action, Call, Wait};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::{Entry, Operation, Query, Reply, Watch};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::{Entry, Operation, Query, Reply, Watch};
 
 /// The keys and entries of a [`Client::scan`].
 pub type Entries = BoxStream<'static, Result<(Vec<u8>, Entry), Error>>;

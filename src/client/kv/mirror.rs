@@ -17,12 +17,13 @@ use super::any_kind::AnyChange;
 use super::values::{Contents, Values};
 use super::watch::{KeyChange, Known, Watcher};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
-use roundtable_core::future::boxed;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::strings;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Consistency, Rpc};
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::strings;
+use roundtable_wire::Consistency;
 
 /// The default of [`MirrorBuilder::max_bytes`].
 const DEFAULT_MAX_BYTES: usize = 64 * 1024 * 1024;
@@ -39,7 +40,7 @@ impl<R: Rpc> Client<R> {
     /// caught up.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// let mut web = client.mirror("web/").max_bytes(1 << 20).await?;
     /// loop {
     ///     println!("{} servers, current: {}", web.len(), web.is_current());
@@ -314,7 +315,7 @@ impl<T> Mirror<T> {
     /// keys as new. Several changes of a key appear as one. Cancelling the future loses no change.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// let mut web = client.json::<String>().mirror("web/").await?;
     /// loop {
     ///     for change in web.changes().await? {

@@ -28,9 +28,10 @@ use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Answer, Entry, Key, KeyEvent, PageSize, Position, Query, Watch};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Consistency, Rpc};
+use roundtable_net::Rpc;
+use roundtable_state_machine::{Answer, Entry, Key, KeyEvent, PageSize, Position, Query, Watch};
+use roundtable_wire::Consistency;
 
 /// Most keys that one watch knows in one partition.
 const MAX_KNOWN: usize = 100_000;
@@ -399,9 +400,9 @@ impl PartitionWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::state_machine::KeyBytes;
-    use roundtable_core::state_machine::collection::AnyEntry;
-    use roundtable_core::state_machine::logged::Kind;
+    use roundtable_state_machine::KeyBytes;
+    use roundtable_state_machine::collection::AnyEntry;
+    use roundtable_state_machine::logged::Kind;
 
     #[test]
     fn a_hash_without_its_fields_is_listed_again_and_each_page_deletes_only_within_its_range() {

@@ -9,18 +9,18 @@ use super::{Lock, LockTerms};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, ttl_ms, version};
 use crate::routing::call::unexpected;
-use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{Answer, LockMode, LockView, MAX_LISTED, Operation, Query, Reply};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::{Answer, LockMode, LockView, MAX_LISTED, Operation, Query, Reply};
 
 /// # Locks, elections and registered keys
 impl<R: Rpc> Client<R> {
     /// The lock of this name. Locks and keys have separate namespaces: a lock may have the name of a key.
     ///
     /// ```
-    /// # use roundtable_client::LockError;
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # use crate::LockError;
+    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
     /// # -> Result<(), LockError> {
     /// use std::time::Duration;
     ///

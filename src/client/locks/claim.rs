@@ -15,8 +15,8 @@ use crate::handle::{Client, Error, ttl_ms};
 use crate::routing::call::{Wait, unexpected};
 use roundtable_core::id::{FencingToken, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Claim, LockMode, Operation, Reply, Watch};
 use roundtable_core::time::Timestamp;
+use roundtable_state_machine::{Claim, LockMode, Operation, Reply, Watch};
 
 /// The lease of a waiter's queue position: how long a dead waiter can block a lock, and how soon a repeated request
 /// must come.

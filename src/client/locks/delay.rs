@@ -6,9 +6,9 @@ use super::DEFAULT_LEASE;
 use crate::handle::{Client, Error};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::state_machine::{Answer, MIN_LOCK_DELAY_MS, Operation, Query};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_state_machine::{Answer, MIN_LOCK_DELAY_MS, Operation, Query};
 
 /// Why a lock without a holder is not granted.
 pub const LOCK_DELAY: &str = "after a recovery or restore, locks wait until earlier leases have ended";

@@ -9,8 +9,8 @@ use futures::{Stream, TryStreamExt as _, stream};
 use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
 
 /// An election, created by [`Client::election`], which has an example.
 pub struct Election<R: Rpc = AnyRpc> {
@@ -183,8 +183,8 @@ impl<R: Rpc> Client<R> {
     /// The election of this name. Its leader is the holder of the lock of the same name.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
-    /// # -> Result<(), roundtable_client::LockError> {
+    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
+    /// # -> Result<(), crate::LockError> {
     /// let election = client.election("scheduler");
     /// let leadership = election.campaign("node-7 at 10.0.0.7:80").await?;
     /// assert_eq!(election.leader().await?.unwrap().token, leadership.token());

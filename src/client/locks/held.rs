@@ -8,10 +8,11 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::transactions::{Attempt, LockGrant, Transaction, TransactionError};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::logged::{Change, Condition};
-use roundtable_core::state_machine::{Entry, Operation, Part, Reply, Transacted};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Consistency, Rpc};
+use roundtable_net::Rpc;
+use roundtable_state_machine::logged::{Change, Condition};
+use roundtable_state_machine::{Entry, Operation, Part, Reply, Transacted};
+use roundtable_wire::Consistency;
 
 /// Writes that commit only while one grant holds its lock. So the next holder reads all of them, however long this process
 /// was paused. Later ones fail with [`Error::NotHeld`], and change nothing. The next holder must read keys or scan:
@@ -22,7 +23,7 @@ use roundtable_core::wire::{Consistency, Rpc};
 /// transaction over two partitions. The handle is cheap to clone, and doesn't keep the lock.
 ///
 /// ```no_run
-/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let guard = client.lock("{ada}").acquire().await?;
 /// let held = guard.held();
 /// if held.get("{ada}/paid").await?.is_none() {

@@ -29,11 +29,11 @@ use crate::routing::map::PartitionRef;
 use crate::routing::renewal_outbox::RenewalOutbox;
 use roundtable_core::id::{FencingToken, NodeId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{MAX_RENEWED, Operation, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::Rpc as _;
+use roundtable_net::Rpc as _;
+use roundtable_state_machine::{MAX_RENEWED, Operation, Reply};
 
 /// A failed renewal is retried after this part of the lease.
 const RETRY_SHARE: u32 = 10;

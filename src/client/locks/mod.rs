@@ -45,14 +45,14 @@ use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
 pub(super) use releases::{Releases, TrackedRelease};
-use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, SwarmId};
-use roundtable_core::state_machine::{
-    Answer, Claim, ClaimState, LockMode, MAX_CLAIMS, MAX_DEADLINE, MAX_WAITERS, Operation, Reply, Watch,
-};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::{
+    Answer, Claim, ClaimState, LockMode, MAX_CLAIMS, MAX_DEADLINE, MAX_WAITERS, Operation, Reply, Watch,
+};
 use tracing::warn;
 
 /// The default lease of a lock: how long others wait after its holder has crashed.

@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 
 use super::{DEFAULT_LEASE, LockSession, Subject};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, ttl_ms, version};
-use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{MAX_CLAIMS, Operation, RegisterIf, Reply, Watch};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::{MAX_CLAIMS, Operation, RegisterIf, Reply, Watch};
 
 /// Pause before a lost key is registered again after a failure.
 const RESTORE_PAUSE: Duration = Duration::from_millis(250);
@@ -32,7 +32,7 @@ impl<R: Rpc> Client<R> {
     /// [`Registration::restore`] decides this itself:
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// let lease = std::time::Duration::from_secs(5);
     /// let mut me = client.register("web/1", "10.0.0.7:80").lease(lease).await?;
     /// loop {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{AnyRpc, Client, LockError, LockGuard, LockTerms, take_another};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use roundtable_core::state_machine::LockMode;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::LockMode;
 
 /// A limited number of permits in the whole swarm, created by [`Client::semaphore`], which has an example.
 pub struct Semaphore<R: Rpc = AnyRpc> {
@@ -136,8 +136,8 @@ impl<R: Rpc> Client<R> {
     /// name. If clients give different numbers, the smaller one applies while both are present.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
-    /// # -> Result<(), roundtable_client::LockError> {
+    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
+    /// # -> Result<(), crate::LockError> {
     /// let downloads = client.semaphore("downloads", 3);
     /// let permit = downloads.acquire().await?;
     /// // At most three of these run in the whole swarm. Each grant has a token of its own, higher than all before.
@@ -156,8 +156,8 @@ impl<R: Rpc> Client<R> {
     /// A lock for many readers or one writer.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
-    /// # -> Result<(), roundtable_client::LockError> {
+    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
+    /// # -> Result<(), crate::LockError> {
     /// let catalogue = client.rw_lock("catalogue");
     /// let (one, other) = (catalogue.read().await?, catalogue.read().await?);
     /// drop((one, other));

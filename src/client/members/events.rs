@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberInfo, MemberList, Presence};
+use roundtable_wire::{MemberInfo, MemberList, Presence};
 
 /// What a watch of the members reports. Each change has the member as it is afterwards.
 #[derive(Debug, Clone, PartialEq, Eq)]

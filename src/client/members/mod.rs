@@ -17,11 +17,12 @@ pub use events::MemberEvent;
 use crate::handle::{Client, Error};
 use events::KnownMembers;
 use newest::NewestList;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{
     ChangeLabels, Labels, ListMembers, Listed as _, MemberInfo, MemberList, NodeResponse, Presence, Refusal,
-    Response, Rpc, View,
+    Response, View,
 };
 use tracing::warn;
 
@@ -36,7 +37,7 @@ impl<R: Rpc> Client<R> {
     /// The swarm's members, to list or to watch. They come from gossip, so they need no quorum.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::Error> {
     /// let mut events = client.members().label("role", "web").watch();
     /// while let Some(event) = events.next().await {
     ///     println!("{:?}", event?);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MemberInfo, MemberList, Presence};
+use roundtable_wire::{MemberInfo, MemberList, Presence};
 
 /// How much later one node may see a change than another: a little more than a suspicion lasts.
 const MAX_LAG: Duration = Duration::from_secs(6);
@@ -55,7 +55,7 @@ impl NewestList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::wire::Labels;
+    use roundtable_wire::Labels;
 
     #[test]
     fn a_node_that_lags_undoes_nothing() {

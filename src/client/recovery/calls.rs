@@ -6,7 +6,7 @@ use std::fmt;
 use super::{Action, Findings, Outage, Progress, Recovery, RecoveryError};
 use crate::handle::Client;
 use roundtable_core::id::PartitionId;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
 
 /// # For operators
 impl<R: Rpc> Client<R> {

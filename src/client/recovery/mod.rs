@@ -25,8 +25,8 @@ use crate::handle::{Client, Error};
 use crate::routing::map::Map;
 use plan::Plan;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::ring::Span;
 use roundtable_core::vec_map::VecMap;
+use roundtable_ring::Span;
 
 /// How long a partition must have been without quorum: longer than any failover, and longer than a node refuses to
 /// recover a replica after it heard from a leader.

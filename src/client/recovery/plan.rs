@@ -6,8 +6,8 @@
 
 use super::{Action, Findings};
 use roundtable_core::id::PartitionId;
-use roundtable_core::ring::{Division, Span};
 use roundtable_core::vec_map::VecMap;
+use roundtable_ring::{Division, Span};
 
 /// The action of each partition that an examination has seen, by the partition's id, which no growth changes.
 #[derive(Debug)]

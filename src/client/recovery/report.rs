@@ -10,7 +10,7 @@ use crate::report::units;
 use crate::report::view::{missing_json, missing_text, name};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::PartitionStatus;
+use roundtable_wire::PartitionStatus;
 
 impl Survey {
     /// The survey and its findings as text.

@@ -10,10 +10,10 @@ use super::RecoveryError;
 use crate::handle::Client;
 use crate::health::replicas::Replicas;
 use crate::layout::Layout;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::member::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, NodeStatus, SwarmState, SwarmView};
+use roundtable_wire::{MemberView, NodeStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer one survey.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

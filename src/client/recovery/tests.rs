@@ -6,10 +6,10 @@ use super::Action;
 use super::survey::{Findings, Outage, Remains, Survey, learn};
 use crate::report::testing::{self, joint_replica, node, replica};
 use crate::report::view::name;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::member::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use roundtable_wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 fn member(number: u8) -> MemberView {
     MemberView { state: MemberState::Dead, since_ms: Some(182_000), ..testing::member(number) }

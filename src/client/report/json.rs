@@ -6,11 +6,11 @@ use data_encoding::BASE64;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-use roundtable_core::batch::dataset::DatasetSummary;
+use roundtable_core::dataset::DatasetSummary;
 use roundtable_core::id::{NodeId, Version};
-use roundtable_core::state_machine::collection::{AnyEntry, Score, id_text, split_id};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{ClaimView, LockMode, LockView, strings};
+use roundtable_state_machine::collection::{AnyEntry, Score, id_text, split_id};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{ClaimView, LockMode, LockView, strings};
 
 /// Bytes under a name, to be flattened into an object: the text itself, or Base64 if it is not UTF-8. A second member,
 /// `NAME_encoding`, says which.
@@ -189,7 +189,7 @@ pub fn dataset_json(version: Version, summary: &DatasetSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::state_machine::push_string;
+    use roundtable_state_machine::push_string;
 
     #[test]
     fn hashes_are_readable() {

@@ -9,7 +9,7 @@ use crate::handle::Client;
 use crate::members::MemberEvent;
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Labels, ListMembers, MemberInfo, MemberView, Presence};
+use roundtable_wire::{Labels, ListMembers, MemberInfo, MemberView, Presence};
 
 /// Longest wait for labels: a report is useful without them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

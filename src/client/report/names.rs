@@ -9,7 +9,7 @@ use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Names, SwarmView};
+use roundtable_wire::{MAX_SHOWN_MEMBERS, Names, SwarmView};
 
 /// Longest wait for names: a text is useful without them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

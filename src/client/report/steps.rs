@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::json::{NamedBytes, entry_json};
 use crate::handle::Client;
 use crate::transactions::{Committed, LockGrant, TransactionError};
-use roundtable_core::state_machine::{Change, Condition};
+use roundtable_state_machine::{Change, Condition};
 
 /// One step of a transaction, with its key.
 #[derive(Debug, Clone, PartialEq, Eq)]

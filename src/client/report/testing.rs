@@ -8,12 +8,13 @@ use tokio::time::sleep;
 use crate::handle::Client;
 use crate::handle::testing::client_over;
 use crate::layout::Layout;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::replication::Quorum;
-use roundtable_core::ring::Growth;
-use roundtable_core::wire::{
-    MemberView, MemoryStatus, NodeRequest, NodeResponse, NodeStatus, PartitionStatus, Request, Response, Rpc,
+use roundtable_core::member::MemberState;
+use roundtable_net::Rpc;
+use roundtable_ring::Growth;
+use roundtable_wire::raft::Quorum;
+use roundtable_wire::{
+    MemberView, MemoryStatus, NodeRequest, NodeResponse, NodeStatus, PartitionStatus, Request, Response,
     RpcError, SwarmState, SwarmView,
 };
 

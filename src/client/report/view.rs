@@ -7,10 +7,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::units;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_core::member::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, MemoryStatus, SwarmView};
+use roundtable_wire::{MemberView, MemoryStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
 pub fn name(node: NodeId) -> String {

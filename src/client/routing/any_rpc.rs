@@ -9,9 +9,10 @@ use tokio::sync::watch;
 
 use crate::handle::Client;
 use roundtable_core::access::AccessList;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{NodeEnd, RedialState, Request, Response, Rpc, RpcError};
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_net::{NodeEnd, RedialState, Rpc};
+use roundtable_wire::{Request, Response, RpcError};
 
 /// Any network: the default type parameter of [`Client`] and of what a client creates.
 #[derive(Clone)]

@@ -10,11 +10,12 @@ use super::burst::unconstrained_after_yield;
 use super::call::unexpected;
 use super::retries::{MAX_BACKOFF, Retries};
 use crate::handle::{CallOptions, Client, ClientState, Error};
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::overload::ATTEMPT_TIMEOUT;
-use roundtable_core::wire::{Listed, Refusal, Request, Response, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_wire::overload::ATTEMPT_TIMEOUT;
+use roundtable_wire::{Listed, Refusal, Request, Response, RpcError};
 
 /// Sends one node, which need not be linked yet, a request that can safely be repeated. If `to` is `None`, the request
 /// goes to the client's own node, or to any linked one.

@@ -12,9 +12,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::handle::watchdog::free_woken_task;
 use crate::routing::burst::unconstrained_after_yield;
-use roundtable_core::future::Boxed;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
+use roundtable_net::future::Boxed;
 
 /// A guard that drops the work at once. An abort of its task alone would let the work send a request after its caller
 /// has cancelled it.

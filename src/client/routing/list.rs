@@ -5,8 +5,8 @@ use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 
 use super::map::ReadPage;
 use crate::handle::{Client, Error};
-use roundtable_core::future::join_all;
-use roundtable_core::state_machine::Query;
+use roundtable_net::future::join_all;
+use roundtable_state_machine::Query;
 
 /// The number of partitions whose first pages are read at the same time.
 const CONCURRENT_PARTITIONS: usize = 16;

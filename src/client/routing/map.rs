@@ -1,7 +1,7 @@
 //! Which partition has which keys, as far as a client knows.
 //!
 //! A swarm grows by splitting each partition in two, and the *depth* counts those splits
-//! (`roundtable_core::ring::Growth`). A view has the partitions at the depth that all have reached. A partition that
+//! (`roundtable_ring::Growth`). A view has the partitions at the depth that all have reached. A partition that
 //! has split since then refuses a request for the earlier depth, and so the client learns of each split.
 
 use std::collections::BTreeSet;
@@ -11,9 +11,9 @@ use super::call::unexpected;
 use crate::handle::{Client, Error};
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::ring::{Division, Growth, RingPosition, Span};
-use roundtable_core::state_machine::{Answer, KeyBytes, Query};
-use roundtable_core::wire::SwarmView;
+use roundtable_ring::{Division, Growth, RingPosition, Span};
+use roundtable_state_machine::{Answer, KeyBytes, Query};
+use roundtable_wire::SwarmView;
 
 /// A partition of a given swarm, at one depth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -37,14 +37,15 @@ use super::any_rpc::AnyRpc;
 use super::map::Map;
 use super::silence_check::SilenceCheck;
 use crate::handle::{Clock, Error};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::member::MemberState;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
-    Consistency, Descent, GetLineage, Listed as _, MemberView, Refusal, Request, Response, Rpc,
+use roundtable_net::Rpc;
+use roundtable_state_machine::{Answer, Query};
+use roundtable_wire::{
+    Consistency, Descent, GetLineage, Listed as _, MemberView, Refusal, Request, Response,
 };
 use tracing::warn;
 

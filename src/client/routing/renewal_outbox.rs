@@ -13,7 +13,8 @@ use super::any_rpc::AnyRpc;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_RENEWALS, Renewal, Request, Response, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_wire::{MAX_RENEWALS, Renewal, Request, Response, RpcError};
 
 /// Requests that wait to be sent.
 #[derive(Debug, Default)]

@@ -17,13 +17,14 @@ use super::map::{Map, PartitionRef};
 use super::own_swarm::OwnSwarm;
 use crate::handle::Clock;
 use crate::locks::Keeper;
-use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::member::MemberState;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{self, Listed, MemberView, Request, Rpc, SwarmView};
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
+use roundtable_wire::{Listed, MemberView, Request, SwarmView};
 
 /// The most links that a client opens for keys and locks, unless it is busy. The linked nodes forward its requests to
 /// the others.
@@ -267,8 +268,8 @@ impl Router {
 
     /// Requests the view of one node.
     async fn map_of(&self, node: NodeId) -> Option<Map> {
-        let response = self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()?;
-        let (view, growth) = wire::Routes::answer_in(response)?;
+        let response = self.rpc.call(node, roundtable_wire::Routes.into(), VIEW_TIMEOUT).await.ok()?;
+        let (view, growth) = roundtable_wire::Routes::answer_in(response)?;
         Map::new(view, growth)
     }
 

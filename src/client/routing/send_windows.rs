@@ -1,5 +1,5 @@
 //! Backpressure for writes: a client sends them to a node only as fast as that node responds. See
-//! [`roundtable_core::overload`].
+//! [`roundtable_wire::overload`].
 //!
 //! A *send window* limits the writes in flight to one node. The other writes wait in this process. There they use no
 //! link, other callers can overtake them, and they are certainly not applied. A node queues the writes that it forwards
@@ -16,11 +16,11 @@ use tokio::sync::oneshot;
 use crate::handle::{Clock, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::{Demand, Pass, QueueLimits, QueuePosition, WriteEnd, WriteQueue};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Response, RpcError};
+use roundtable_wire::overload::{Demand, Pass, QueueLimits, QueuePosition, WriteEnd, WriteQueue};
+use roundtable_wire::{Response, RpcError};
 
 /// The queueing delay that a window aims for: how long a write in flight waits behind others. It exceeds the target of
 /// a node's own window, so that the node never runs out of work, and is far below the time after which the node refuses
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
     use crate::report::testing::node;
     use roundtable_core::id::PartitionId;
-    use roundtable_core::state_machine::{Operation, Reply};
+    use roundtable_state_machine::{Operation, Reply};
 
     #[test]
     fn a_pause_counts_once_even_if_later_writes_overtake_its_answers() {

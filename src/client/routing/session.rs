@@ -16,9 +16,9 @@ use tokio::sync::Notify;
 
 use super::map::PartitionRef;
 use roundtable_core::id::{PartitionId, SessionId};
-use roundtable_core::state_machine::{MAX_REMEMBERED, Origin};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
+use roundtable_state_machine::{MAX_REMEMBERED, Origin};
 
 /// The sequence numbers of one session.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl Drop for InFlight {
 mod tests {
     use super::*;
     use roundtable_core::id::SwarmId;
-    use roundtable_core::ring::Division;
+    use roundtable_ring::Division;
 
     const TIMEOUT: Duration = Duration::from_millis(1);
 

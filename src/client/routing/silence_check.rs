@@ -17,10 +17,11 @@ use tokio::time::sleep;
 
 use super::any_rpc::AnyRpc;
 use crate::handle::Clock;
-use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MemberView, RedialState, Rpc};
+use roundtable_net::future::boxed;
+use roundtable_net::{RedialState, Rpc};
+use roundtable_wire::MemberView;
 use tracing::warn;
 
 /// How long the members have to respond. Each is dialled at least twice in this time.
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
     use crate::report::testing::{node, view};
     use roundtable_core::id::NodeId;
-    use roundtable_core::wire::{Request, Response, RpcError};
+    use roundtable_wire::{Request, Response, RpcError};
 
     /// The state of each dial after so many seconds.
     #[derive(Clone)]

@@ -16,7 +16,8 @@ use tokio::time::sleep;
 use super::any_rpc::AnyRpc;
 use super::map::Map;
 use crate::handle::{Client, ClientState};
-use roundtable_core::wire::{ListMembers, NodeResponse, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_wire::{ListMembers, NodeResponse, Response};
 
 /// The number of members with data that a client should know, so that it has another address if any one fails.
 const ENOUGH_MEMBERS: usize = 3;

@@ -21,16 +21,15 @@ use crate::kv::values::exact_json;
 use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::{CallOutcome, Wait};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::ring::PartitionCount;
-use roundtable_core::state_machine::{LimitError, MAX_KEY_BYTES, Watch};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
-    CallResult, Refusal, Response, Rpc as _, RpcError, ShardCall, ShardMessage, ShardResponse,
-};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::boxed;
+use roundtable_ring::PartitionCount;
+use roundtable_state_machine::{LimitError, MAX_KEY_BYTES, Watch};
+use roundtable_wire::{CallResult, Refusal, Response, RpcError, ShardCall, ShardMessage, ShardResponse};
 
 /// The most owners that a client remembers, of all pools.
 const MAX_KNOWN_OWNERS: usize = 65_536;

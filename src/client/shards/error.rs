@@ -1,7 +1,7 @@
 //! Errors of a pool, and whether the failed request may have been handled.
 
 use crate::handle::{Error, Outcome};
-use roundtable_core::ring::MAX_PARTITIONS;
+use roundtable_ring::MAX_PARTITIONS;
 
 /// How the reason of an unanswered call begins if the function has answered with an error. In that form the error passes
 /// nodes of level 4, and their callers show it. So this text never changes.

@@ -10,10 +10,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use super::pool::shard_of;
 use super::rules::{CALL_BYTES, MAX_OPEN_CALLS, take_room};
 use roundtable_core::id::{FencingToken, NodeId};
-use roundtable_core::ring::PartitionCount;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{CallResult, ShardCall};
+use roundtable_ring::PartitionCount;
+use roundtable_wire::{CallResult, ShardCall};
 
 /// The most requests that wait for the function of one shard.
 pub(super) const MAX_WAITING_REQUESTS: usize = 1024;

@@ -15,10 +15,11 @@ use super::rules::BATCH_BYTES;
 use super::watched::Watched;
 use super::{RETRY_PAUSE, millis};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::MAX_DEADLINE;
-use roundtable_core::wire::{MAX_SHARD_CALLS, Refusal, Response, Rpc as _, ShardMessage, ShardResponse};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::MAX_DEADLINE;
+use roundtable_wire::{MAX_SHARD_CALLS, Refusal, Response, ShardMessage, ShardResponse};
 use tracing::warn;
 
 /// A fetch waits this long for a call.

@@ -26,13 +26,13 @@ use super::{DEFAULT_SHARDS, RETRY_PAUSE, Shard, ShardError, ShardResult};
 use crate::handle::{Client, Error, ttl_ms};
 use crate::locks::{DEFAULT_LEASE, LockError, LockGuard};
 use crate::routing::call::unexpected;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
-use roundtable_core::state_machine::{LimitError, LockView};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::Rpc as _;
+use roundtable_net::Rpc as _;
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
+use roundtable_state_machine::{LimitError, LockView};
 use tracing::warn;
 
 /// The default of [`Serve::handover`].

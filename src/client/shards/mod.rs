@@ -50,8 +50,8 @@ pub use status::PoolMember;
 use crate::handle::Client;
 use crate::locks::LockError;
 use pool::Pool;
-use roundtable_core::future::{boxed, try_join_all};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::{boxed, try_join_all};
 use rules::millis;
 
 /// The number of shards of a new pool, unless its first member names another.
@@ -70,7 +70,7 @@ impl<R: Rpc> Client<R> {
     /// The pool of this name: processes that divide the shards of some work among themselves.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::ShardError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::ShardError> {
     /// // Each server. The function runs once for each shard that this process owns.
     /// let server = client.shards("carts").serve(|mut shard| async move {
     ///     let mut requests = 0;

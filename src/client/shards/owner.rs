@@ -17,9 +17,9 @@ use super::{RETRY_PAUSE, Shard, ShardError};
 use crate::handle::Error;
 use crate::locks::{LockError, LockGuard};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::boxed;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
+use roundtable_net::future::boxed;
 
 /// The longest pause before a function that has failed starts again. After a run of this length, the pause is short again.
 const MAX_RESTART_PAUSE: Duration = Duration::from_secs(10);

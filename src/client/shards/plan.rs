@@ -11,8 +11,8 @@ use super::pool::Note;
 use super::rules::member_of;
 use super::shortened;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::ring::Ring;
-use roundtable_core::state_machine::LockView;
+use roundtable_ring::Ring;
+use roundtable_state_machine::LockView;
 
 /// The most shards that a note lists. With [`MAX_NOTED_TEXT_BYTES`] beside them, it still fits a lock.
 const MAX_NOTED_SHARDS: usize = 100;

@@ -9,11 +9,11 @@ use super::ShardError;
 use super::plan::Membership;
 use crate::handle::{Client, Error};
 use roundtable_core::id::{FencingToken, KeyRule, NodeId};
-use roundtable_core::ring::{PartitionCount, RingPosition};
-use roundtable_core::state_machine::{ClaimView, LockView};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::Consistency;
-use roundtable_core::wire::{Request, ShardMessage};
+use roundtable_ring::{PartitionCount, RingPosition};
+use roundtable_state_machine::{ClaimView, LockView};
+use roundtable_wire::Consistency;
+use roundtable_wire::{Request, ShardMessage};
 
 /// The key and the locks of a pool.
 #[derive(Debug, Clone)]

@@ -17,7 +17,7 @@ use crate::kv::values::exact_json;
 use crate::locks::{Held, LockGuard};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::wire::CallResult;
+use roundtable_wire::CallResult;
 
 /// The longest error that a caller gets.
 const MAX_ERROR_BYTES: usize = 4096;

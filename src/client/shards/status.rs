@@ -13,8 +13,8 @@ use super::member::Member;
 use super::plan::{MAX_NOTED_TEXT_BYTES, list_shards, parse_shards};
 use super::{ShardError, Shards, shortened};
 use crate::locks::LockGuard;
-use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
+use roundtable_net::future::boxed;
 
 /// How often a member checks whether its report has changed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

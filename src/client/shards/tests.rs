@@ -9,9 +9,9 @@ use super::pool::{Note, shard_of};
 use super::rules::MAX_OPEN_CALLS;
 use super::*;
 use roundtable_core::id::{FencingToken, NodeId};
-use roundtable_core::ring::PartitionCount;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{CallResult, ShardCall};
+use roundtable_ring::PartitionCount;
+use roundtable_wire::{CallResult, ShardCall};
 
 fn call(id: u64) -> ShardCall {
     ShardCall { id, token: 1, timeout_ms: 3000, key: "key".into(), body: "body".into() }

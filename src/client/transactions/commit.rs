@@ -13,17 +13,17 @@ use super::{Draft, LockGrant, TransactionError};
 use crate::handle::{Client, Error};
 use crate::routing::call::{self, Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
-use roundtable_core::future::{ALL_AT_ONCE, Yielder, boxed, finish_anyway, join_all};
 use roundtable_core::id::{FencingToken, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::ring::Span;
-use roundtable_core::state_machine::{
-    Abort, Answer, Condition, HomeClock, Key, LimitError, MAX_TRANSACTION_KEYS, Operation, Part,
-    PartitionTime, Query, Reply, Transacted, TransactionId, logged,
-};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
+use roundtable_net::future::{ALL_AT_ONCE, Yielder, boxed, finish_anyway, join_all};
+use roundtable_ring::Span;
+use roundtable_state_machine::{
+    Abort, Answer, Condition, HomeClock, Key, LimitError, MAX_TRANSACTION_KEYS, Operation, Part,
+    PartitionTime, Query, Reply, Transacted, TransactionId, logged,
+};
 
 /// A transaction may reach its home this long after the client's deadline, by its home's time, which the client can only
 /// estimate.

@@ -1,5 +1,5 @@
 //! One attempt at a transaction over several partitions, without I/O: the client's half of the protocol that
-//! [`state_machine::transaction`](roundtable_core::state_machine) describes.
+//! [`state_machine::transaction`](roundtable_state_machine) describes.
 //!
 //! The caller sends what [`Coordinator::prepares`] lists, and passes on each reply. Once all others have locked their keys,
 //! [`Coordinator::commit`] is for the home, whose reply is the result. If any of them refuses, the caller sends
@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 
 use roundtable_core::id::Version;
-use roundtable_core::ring::Span;
-use roundtable_core::state_machine::{
+use roundtable_core::vec_map::VecMap;
+use roundtable_ring::Span;
+use roundtable_state_machine::{
     Abort, Decision, Key, LimitError, Operation, Part, Transacted, TransactionId, Verdict,
 };
-use roundtable_core::vec_map::VecMap;
 
 /// A round takes no further piece once it has this many bytes: other requests wait behind it, on links and disks.
 const FULL_ROUND_BYTES: usize = 3 * 512 * 1024;
@@ -172,9 +172,9 @@ pub(super) fn keys_with_results(part: &Part) -> Vec<Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::ring::Division;
-    use roundtable_core::state_machine::logged::Change;
-    use roundtable_core::state_machine::{Command, MAX_VALUE_BYTES, PartitionTime, Reply, StateMachine};
+    use roundtable_ring::Division;
+    use roundtable_state_machine::logged::Change;
+    use roundtable_state_machine::{Command, MAX_VALUE_BYTES, PartitionTime, Reply, StateMachine};
 
     #[test]
     fn large_values_go_two_at_a_time_and_each_round_renews_all_locks() {

@@ -10,11 +10,11 @@ use super::{Attempt, Change};
 use crate::handle::Error;
 use crate::routing::call::unexpected;
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::{AnyEntry, Collection, Fault};
-use roundtable_core::state_machine::logged::{self, Kind};
-use roundtable_core::state_machine::{Answer, Edited, Edits, Key, Query};
-use roundtable_core::state_machine::{Entry, LimitError};
 use roundtable_core::sync::lock;
+use roundtable_state_machine::collection::{AnyEntry, Collection, Fault};
+use roundtable_state_machine::logged::{self, Kind};
+use roundtable_state_machine::{Answer, Edited, Edits, Key, Query};
+use roundtable_state_machine::{Entry, LimitError};
 
 /// A collection as one attempt sees it.
 #[derive(Debug)]

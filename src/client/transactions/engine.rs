@@ -20,11 +20,11 @@ use super::key_leases::KeyLeases;
 use super::{LockGrant, TransactionError};
 use crate::handle::{Client, Error};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::{Boxed, Yielder, boxed};
-use roundtable_core::state_machine::{Condition, Key, LeaseMode, logged};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::Consistency;
+use roundtable_net::future::{Boxed, Yielder, boxed};
+use roundtable_state_machine::{Condition, Key, LeaseMode, logged};
+use roundtable_wire::Consistency;
 
 /// First pause after an attempt that failed in spite of its key leases; doubles up to [`MAX_PAUSE`].
 const MIN_PAUSE: Duration = Duration::from_millis(2);

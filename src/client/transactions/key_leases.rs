@@ -9,13 +9,13 @@ use rand::RngExt as _;
 use crate::handle::{Client, Error};
 use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{
+use roundtable_core::sync::lock;
+use roundtable_net::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
+use roundtable_state_machine::{
     Answer, KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, MAX_STAGED_KEYS,
     PartitionMark, Watch,
 };
-use roundtable_core::sync::lock;
 
 /// Requests about key leases that are sent at the same time.
 const PARALLEL: usize = 512;

@@ -28,12 +28,12 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, Outcome, ttl_ms};
 use crate::routing::any_rpc::AnyRpc;
 use commit::check_size;
-use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::{Answer, Change, Condition, Key, logged};
-use roundtable_core::state_machine::{Entry, Kind};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::{Answer, Change, Condition, Key, logged};
+use roundtable_state_machine::{Entry, Kind};
 
 /// Why a transaction changed nothing, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,7 +93,7 @@ impl From<KeyError> for TransactionError {
 ///
 /// ```no_run
 /// # use roundtable_client::{Client, Condition, TransactionError};
-/// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
+/// # async fn example(client: Client<impl crate::Rpc>) -> Result<(), TransactionError> {
 /// client
 ///     .transaction()
 ///     .require("seat-12", Condition::Absent)

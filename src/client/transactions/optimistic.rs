@@ -11,11 +11,11 @@ use super::{Basis, Change, Draft, Engine, LockGrant, TransactionError, check_siz
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::{Entry, Kind};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::{Entry, Kind};
 
 /// One run of the function given to [`Client::transact`]: what it reads and what it will write. Clones are the same run.
 pub struct Attempt<R = AnyRpc> {
@@ -50,7 +50,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// ```no_run
     /// # use roundtable_client::{Client, TransactionError};
-    /// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
+    /// # async fn example(client: Client<impl crate::Rpc>) -> Result<(), TransactionError> {
     /// client
     ///     .transact(async |t| {
     ///         let todo = t.get("todo").await?.unwrap_or_default();

@@ -10,8 +10,8 @@ use super::TransactionError;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::try_join_all;
-use roundtable_core::state_machine::{Answer, Condition, Key, Query, Stamp};
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{Answer, Condition, Key, Query, Stamp};
 
 /// Keys in one query: a megabyte at most.
 const PAGE_KEYS: usize = 256;

@@ -2,7 +2,7 @@
 
 use wasmtime::{ResourceLimiter, Trap};
 
-use roundtable_core::batch::compute::{Limits, MAX_ERROR_BYTES, ProgramError};
+use roundtable_compute::programs::{Limits, MAX_ERROR_BYTES, ProgramError};
 
 /// Most module instances, memories and tables in one attempt, each. Programs made by common tools have a few.
 const MAX_PARTS: usize = 100;

@@ -6,7 +6,7 @@
 //!
 //! **Method.** Each attempt at a task has its own instance ([`Executable::start`]), with its own memory, fuel and time.
 //! The compiled code counts fuel itself, and checks an epoch that a thread advances with time; the host approves each
-//! growth of memory. Records are passed as [packed batches](roundtable_core::batch::compute::Records).
+//! growth of memory. Records are passed as [packed batches](roundtable_compute::programs::Records).
 //! `program.wit` in this directory defines the interface. WASI functions exist, but do nothing.
 //!
 //! With lists of lists instead of packed batches, the calls of a word count took five times as long as the counting;
@@ -29,7 +29,7 @@ use wasmtime::component::{Component, ComponentExportIndex, InstancePre, Linker};
 use wasmtime::{Config, Engine};
 
 use limits::HostState;
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Executable, Instance, Limits, MAX_COMPONENT_BYTES, MAX_ERROR_BYTES, MAX_OUTPUT_BATCH_BYTES, ProgramError,
     Shape,
 };

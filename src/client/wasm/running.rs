@@ -8,7 +8,7 @@ use wasmtime::component::{
 use super::limits::HostState;
 use super::ticker::Ticker;
 use super::{CompiledProgram, Exports, HOST_CALL_BYTES, LoadError, MAX_HANDLES, Runtime, short};
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Groups, Instance, Limits, MAX_OUTPUT_BATCH_BYTES, Pairs, ProgramError, Records, Shape,
 };
 

@@ -3,7 +3,7 @@
 use super::written::{NO_BATCH, component};
 use super::*;
 use proptest::prelude::*;
-use roundtable_core::batch::compute::{Groups, Pairs, Records};
+use roundtable_compute::programs::{Groups, Pairs, Records};
 
 const LIMITS: Limits = Limits {
     fuel: 100_000_000,

@@ -7,7 +7,8 @@ use memchr::memchr_iter;
 use super::{READ_BYTES, invalid};
 
 /// Fails on what [`Encoder`](super::Encoder) would not write back byte for byte.
-pub(crate) struct TextDecoder<R> {
+#[expect(missing_debug_implementations, reason = "the decoder of `encoding_rs` has none")]
+pub struct TextDecoder<R> {
     source: R,
     has_ended: bool,
     state: encoding_rs::Decoder,
@@ -18,7 +19,7 @@ pub(crate) struct TextDecoder<R> {
 }
 
 impl<R: Read> TextDecoder<R> {
-    pub(crate) fn new(source: R, encoding: &'static encoding_rs::Encoding) -> Self {
+    pub fn new(source: R, encoding: &'static encoding_rs::Encoding) -> Self {
         let state = encoding.new_decoder_without_bom_handling();
         Self { source, has_ended: false, state, decoded: Cursor::default(), waiting: Vec::new(), line: 1 }
     }

@@ -80,7 +80,7 @@ impl FromStr for Encoding {
 }
 
 /// The likeliest code page of some whole lines. `None`: much of them is UTF-8, or that code page would change them.
-pub(crate) fn guess(lines: &[u8]) -> Option<CodePage> {
+pub fn guess(lines: &[u8]) -> Option<CodePage> {
     // A single word of a code page may be UTF-8 by chance, a line seldom.
     let telling = || lines.split(|byte| matches!(byte, b'\n' | b'\r')).filter(|line| !line.is_ascii());
     if 4 * telling().filter(|line| str::from_utf8(line).is_ok()).count() >= telling().count() {

@@ -10,7 +10,7 @@ mod encoding;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -18,9 +18,9 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 
-pub(crate) use decoder::TextDecoder;
+pub use decoder::TextDecoder;
 pub use encoder::Encoder;
-pub(crate) use encoding::guess;
+pub use encoding::guess;
 pub use encoding::{CodePage, Encoding};
 
 /// Bytes read at once.
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
     }
 
     /// As [`Reader::new`], for a text that is in the `named` form of UTF-16 unless it has a byte order mark.
-    pub(crate) fn with_encoding(source: impl Read + Send + 'a, named: Option<Encoding>) -> io::Result<Self> {
+    pub fn with_encoding(source: impl Read + Send + 'a, named: Option<Encoding>) -> io::Result<Self> {
         let mut source: Box<dyn Read + Send + 'a> = Box::new(source);
         let mut head = first_bytes(&mut source)?;
         let is_packed = head.starts_with(GZIP);
@@ -86,12 +86,12 @@ impl<'a> Reader<'a> {
         Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded), encoding, is_packed })
     }
 
-    pub(crate) fn encoding(&self) -> Encoding {
+    pub fn encoding(&self) -> Encoding {
         self.encoding
     }
 
     /// The length of the byte order mark, if the text is the rest of its source byte for byte.
-    pub(crate) fn mark_bytes(&self) -> Option<usize> {
+    pub fn mark_bytes(&self) -> Option<usize> {
         let is_as_read = !self.is_packed && matches!(self.encoding, Encoding::Plain | Encoding::Marked);
         is_as_read.then_some(self.encoding.mark().len())
     }

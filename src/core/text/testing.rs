@@ -1,6 +1,6 @@
 //! Text as other applications save it.
 
-use std::io::Write as _;
+use std::io::{self, Read, Write as _};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -21,4 +21,14 @@ pub fn saved(text: &str) -> Vec<Vec<u8>> {
     let (little, big) = (utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes));
     let (first, second) = text.as_bytes().split_at(text.len() / 2);
     vec![text.into(), marked.into(), gzip(&little), little, big, [gzip(first), gzip(second)].concat()]
+}
+
+/// Returns at most so many bytes at once.
+#[derive(Debug)]
+pub struct Trickle<'a>(pub &'a [u8], pub usize);
+
+impl Read for Trickle<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        (&mut self.0).take(self.1 as u64).read(bytes)
+    }
 }

@@ -1,14 +1,5 @@
-use super::testing::{gzip, saved, utf16};
+use super::testing::{Trickle, gzip, saved, utf16};
 use super::*;
-
-/// Returns at most so many bytes at once.
-pub(crate) struct Trickle<'a>(pub(crate) &'a [u8], pub(crate) usize);
-
-impl Read for Trickle<'_> {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        (&mut self.0).take(self.1 as u64).read(bytes)
-    }
-}
 
 fn all(bytes: &[u8]) -> io::Result<Vec<u8>> {
     Reader::new(bytes)?.bytes(1000)

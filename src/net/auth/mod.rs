@@ -22,7 +22,7 @@ use roundtable_core::access::{AccessList, CheckKey, Credentials, Rejection, Righ
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::PROTOCOL_VERSION;
+use roundtable_wire::PROTOCOL_VERSION;
 
 /// First bytes of the hello in every version.
 const MARK: [u8; 4] = *b"RTBL";

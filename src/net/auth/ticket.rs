@@ -13,6 +13,7 @@ use crate::address::{self, AddressError};
 use roundtable_core::access::{Rights, Secret};
 use roundtable_core::codec;
 use roundtable_core::id::SwarmId;
+use roundtable_core::multiaddr::is_loopback;
 
 /// Prefix of a ticket of any version.
 const MARK: &str = "rt";
@@ -85,11 +86,6 @@ impl Ticket {
             rest.starts_with(|c: char| c.is_ascii_digit()) && rest.chars().all(|c| c.is_ascii_alphanumeric())
         })
     }
-}
-
-/// Whether only its own machine reaches a multiaddress.
-pub fn is_loopback(address: &str) -> bool {
-    address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/")
 }
 
 impl fmt::Display for Ticket {

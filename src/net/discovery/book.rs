@@ -28,10 +28,10 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::redial::Redial;
+use crate::RedialState;
 use crate::address::ip_of;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::RedialState;
 
 /// The backoff after the first failed dial. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use libp2p::Multiaddr;
 
-use roundtable_core::wire::RedialState;
+use crate::RedialState;
 
 /// What the dials of a node have found since the redial was requested.
 #[derive(Debug, Default)]

@@ -23,7 +23,7 @@ use crate::{NetEvent, NetState, Role, link};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Rival, RivalKind};
+use roundtable_wire::{Rival, RivalKind};
 
 /// Time limit for opening the substreams of a new connection, and another one for its authentication.
 pub(crate) const AUTH_LIMIT: Duration = Duration::from_secs(10);

@@ -38,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 use super::auth::Peer;
 use super::transport::behaviour::Channel;
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
+use crate::future::boxed;
 use batching::stand_back;
 use bulk::Flow;
 use frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
@@ -48,13 +49,12 @@ use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
 use roundtable_core::codec::decode;
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{Response, RpcError};
+use roundtable_wire::{Response, RpcError};
 
 /// Why [`Net::block`](crate::Net::block) ends a link.
 pub(crate) const BLOCKED: &str = "a test has cut it off";

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::Interfaces;
-use roundtable_core::gossip::MAX_MEMBERS;
 use roundtable_core::id::NodeId;
+use roundtable_core::member::MAX_MEMBERS;
 
 /// The host at the other end of the last link with each member.
 #[derive(Debug, Default)]

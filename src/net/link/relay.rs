@@ -15,7 +15,7 @@ use roundtable_core::codec::encode;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Names, Refusal, Request, Response, RpcError};
+use roundtable_wire::{Names, Refusal, Request, Response, RpcError};
 
 /// How long the test of a relay may take.
 const TEST_LIMIT: Duration = Duration::from_secs(1);

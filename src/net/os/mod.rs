@@ -1,4 +1,4 @@
-//! What differs between operating systems for discovery and links: sockets, interfaces and the runtime directory.
+//! What differs between operating systems for discovery and links: sockets, interfaces, signals and the runtime directory.
 //!
 //! `unix` and `windows` have the same items. No other module of this crate asks which system it is on.
 
@@ -16,7 +16,11 @@ use std::path::PathBuf;
 
 pub use accounts::Accounts;
 #[cfg(unix)]
+pub use unix::signals::{hangup, stop_signals};
+#[cfg(unix)]
 pub(crate) use unix::{live_file::*, runtime_dirs::*, sockets::*};
+#[cfg(windows)]
+pub use windows::signals::{hangup, stop_signals};
 #[cfg(windows)]
 pub(crate) use windows::{live_file::*, runtime_dirs::*, sockets::*};
 

@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep};
 use super::start::Start;
 use crate::data::KeptNode;
 use roundtable_client::StartError;
+use roundtable_core::data_dir::{DataError, OpenError};
 use roundtable_core::id::NodeId;
-use roundtable_core::storage::{DataDir, DataError, OpenError};
 use roundtable_net::rendezvous::RuntimeLock;
+use roundtable_storage::DataDir;
 
 /// How long a start waits for the other process. A process that exits may unlock its directory before its registration.
 const EXIT_LIMIT: Duration = Duration::from_secs(3);

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use super::secret::ChosenSecret;
 use super::start::Start;
 use crate::data::KeptNode;
-use crate::protocol::Creation;
 use crate::reach::{Reach, is_on_network};
 use roundtable_core::access::Secret;
+use roundtable_protocol::Creation;
 
 /// The new nodes that must meet if their secret was given, and the user has not said how many there are.
 const WITH_GIVEN_SECRET: usize = 2;

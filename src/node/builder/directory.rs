@@ -9,10 +9,10 @@ use crate::data::{Data, LastStart, OpenedData, PreviousSwarm};
 use crate::restoring::missing_backup;
 use roundtable_client::StartError;
 use roundtable_client::connection::DEFAULT_SWARM;
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::os;
-use roundtable_core::storage::StoreConfig;
 use roundtable_net::Identity;
+use roundtable_net::future::spawn_blocking;
+use roundtable_storage::StoreConfig;
 
 /// The opened data directory, and who the node is by it.
 pub(super) struct Directory {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use super::start::Start;
 use crate::data::{Data, FormerSwarm};
 use crate::obstacles::Search;
-use crate::protocol::Creation;
 use crate::reach::{Reach, reach_of};
 use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_net::canonical;
+use roundtable_protocol::Creation;
 
 /// The way out for a node with `join`. Its own directory may not tell: the last member to leave keeps no note.
 const IF_ALL_HAVE_LEFT: &str = "If all members have left that swarm, none creates it again. To begin a new swarm, end \

@@ -14,7 +14,6 @@ use crate::data::{Data, LastStart};
 use crate::handle::Parts;
 use crate::inbox::{Inlet, inlet};
 use crate::local_nodes::LocalNodes;
-use crate::protocol::{Core, CoreConfig, Creation};
 use crate::reach::{Reach, listen};
 use crate::restoring::Restoring;
 use crate::runtime::{NodeSignals, Runtime};
@@ -23,15 +22,16 @@ use crate::{Node, machine};
 use roundtable_client::StartError;
 use roundtable_core::level::Level;
 use roundtable_core::os::{self, Machine};
-use roundtable_core::replication::DriverConfig;
-use roundtable_core::ring::PartitionCount;
-use roundtable_core::storage::{BLOCKS_DIRECTORY, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 use roundtable_core::time::Clock;
 use roundtable_net::rendezvous::RegisteredStage;
 use roundtable_net::{
     DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Ticket,
     port_in,
 };
+use roundtable_protocol::{Core, CoreConfig, Creation};
+use roundtable_replication::DriverConfig;
+use roundtable_ring::PartitionCount;
+use roundtable_storage::{BLOCKS_DIRECTORY, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 
 /// Events queued for a slow listener; it misses older ones.
 const EVENT_QUEUE: usize = 1024;

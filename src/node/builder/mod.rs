@@ -23,14 +23,14 @@ use crate::reach::Reach;
 use crate::services::Offers;
 use roundtable_client::connection::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES};
 use roundtable_client::{MIN_JOB_MEMORY, StartError};
+use roundtable_compute::programs::Program;
 use roundtable_core::access::Secret;
-use roundtable_core::batch::compute::Program;
-use roundtable_core::gossip::MAX_ADDRESSES;
+use roundtable_core::data_dir::Progress;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
-use roundtable_core::storage::Progress;
-use roundtable_core::wire::{LabelError, Labels, NodeName};
+use roundtable_core::member::MAX_ADDRESSES;
 use roundtable_net::rendezvous::Rendezvous;
+use roundtable_ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
+use roundtable_wire::{LabelError, Labels, NodeName};
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
@@ -320,7 +320,7 @@ impl NodeBuilder {
 
     /// The group of machines that may fail together with this one, such as a rack or an availability zone. If all
     /// members name one and there are three, each partition has its replicas in different zones; otherwise on different
-    /// machines. 1 to [`MAX_ZONE_BYTES`](roundtable_core::ring::MAX_ZONE_BYTES) letters, digits and `-_./`. Default: none.
+    /// machines. 1 to [`MAX_ZONE_BYTES`](roundtable_ring::MAX_ZONE_BYTES) letters, digits and `-_./`. Default: none.
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.zone = Some(name.into());
         self
@@ -411,7 +411,7 @@ impl NodeBuilder {
     }
 
     /// The most bytes of dataset blocks that the node stores, in its data directory or, without one, in the system's
-    /// directory for temporary files. Default [`DEFAULT_BLOCK_BUDGET`](roundtable_core::storage::DEFAULT_BLOCK_BUDGET), but at most a twentieth of the memory if
+    /// directory for temporary files. Default [`DEFAULT_BLOCK_BUDGET`](roundtable_storage::DEFAULT_BLOCK_BUDGET), but at most a twentieth of the memory if
     /// temporary files are in memory.
     pub fn block_budget(mut self, bytes: u64) -> Self {
         self.block_budget = Some(bytes);

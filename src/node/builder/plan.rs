@@ -12,7 +12,6 @@ use super::directory::{Directory, warn_unless_private};
 use super::secret::ChosenSecret;
 use super::start::Start;
 use crate::account::{data_directories, without_tests};
-use crate::protocol::{Creation, Seeds, TakesData};
 use crate::reach::{Reach, is_on_network};
 use crate::services::Programs;
 use roundtable_client::StartError;
@@ -23,6 +22,7 @@ use roundtable_core::id::SwarmId;
 use roundtable_core::time::Clock;
 use roundtable_net::canonical;
 use roundtable_net::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
+use roundtable_protocol::{Creation, Seeds, TakesData};
 
 /// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);

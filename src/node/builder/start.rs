@@ -11,8 +11,8 @@ use roundtable_client::StartError;
 use roundtable_client::connection::{DEFAULT_SWARM, addresses_in, split};
 use roundtable_core::access::Rights;
 use roundtable_core::os::Machine;
-use roundtable_core::storage::StoreConfig;
 use roundtable_net::Ticket;
+use roundtable_storage::StoreConfig;
 
 /// One start of a node.
 #[derive(Debug)]

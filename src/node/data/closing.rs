@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use roundtable_core::storage::Store;
+use roundtable_storage::Store;
 use tracing::warn;
 
 /// How long a stop waits for a disk that finishes nothing.

@@ -6,14 +6,14 @@
 use std::path::PathBuf;
 
 use super::{Data, HeldData, SwarmFile};
-use crate::protocol::RememberedMember;
 use crate::reach::is_near;
 use roundtable_core::access::{AccessList, Secret};
+use roundtable_core::data_dir::{DataError, FileError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_core::ring::Host;
-use roundtable_core::storage::{DataError, FileError};
 use roundtable_net::{Interfaces, canonical};
+use roundtable_protocol::RememberedMember;
+use roundtable_ring::Host;
 
 /// The file of the [`FormerSwarm`].
 const LEFT_FILE: &str = "left";

@@ -8,11 +8,12 @@ use super::{Data, DataError, SWARM_FILE, SwarmFile, or_full};
 use crate::Reach;
 use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
+use roundtable_core::data_dir::{FileError, IDENTITY_FILE};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::storage::{DataDir, FileError, IDENTITY_FILE};
-use roundtable_core::wire::{Lineage, Rival, RivalKind};
 use roundtable_net::Identity;
+use roundtable_storage::DataDir;
+use roundtable_wire::{Lineage, Rival, RivalKind};
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";

@@ -35,24 +35,23 @@ pub(super) use former::FormerSwarm;
 pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
-use crate::protocol::{HeldData, MemberNotes, RememberedMember, Resume};
 use closing::CLOSE_TIMEOUT;
-use roundtable_client::backup::{Header, LocalCopy};
+use roundtable_client::backup::Header;
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::codec::{DecodeError, decode, encode};
+use roundtable_core::data_dir::{DataError, FileError, IDENTITY_FILE, Progress, SWARM_FILE, StoreError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::os;
-use roundtable_core::replication::{LargeSnapshot, Write};
-use roundtable_core::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
-use roundtable_core::storage::{
-    BLOCKS_DIRECTORY, DataDir, DataError, Event, FileError, Finding, IDENTITY_FILE, Progress, SWARM_FILE,
-    Store, StoreConfig, StoreError, SubmitError,
-};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::StorageStatus;
 use roundtable_net::Identity;
+use roundtable_protocol::{HeldData, MemberNotes, RememberedMember, Resume};
+use roundtable_replication::{LargeSnapshot, Write};
+use roundtable_ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
+use roundtable_state_machine::LocalCopy;
+use roundtable_storage::{BLOCKS_DIRECTORY, DataDir, Event, Finding, Store, StoreConfig, SubmitError};
+use roundtable_wire::StorageStatus;
 use superseded::SupersededCopies;
 
 /// The hosts of the members, with their swarm. A node also works without this file.
@@ -721,7 +720,7 @@ impl Data {
         self.store.as_ref()?.take_longest_sync()
     }
 
-    /// See [`StoreStats::log_growth_bytes`](roundtable_core::storage::StoreStats::log_growth_bytes).
+    /// See [`StoreStats::log_growth_bytes`](roundtable_storage::StoreStats::log_growth_bytes).
     pub(super) fn log_growth_bytes(&self) -> u64 {
         self.store.as_ref().map_or(0, |store| store.stats().log_growth_bytes)
     }

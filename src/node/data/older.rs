@@ -9,10 +9,12 @@ use futures::executor::block_on;
 
 use super::{Data, DataError, MIN_FREE_BYTES};
 use roundtable_core::codec::{decode, encode};
+use roundtable_core::data_dir::StoreError;
 use roundtable_core::id::{KeyRule, PartitionId, SwarmId};
-use roundtable_core::replication::{LogEntry, Stored, StoredReplica, Write};
-use roundtable_core::state_machine::Translator;
-use roundtable_core::storage::{Event, Store, StoreError};
+use roundtable_replication::{Stored, StoredReplica, Write};
+use roundtable_state_machine::Translator;
+use roundtable_storage::{Event, Store};
+use roundtable_wire::raft::LogEntry;
 
 impl Data {
     /// Whether no later binary has run the swarm's logs.

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use tokio::fs::{self, File};
 use tokio::task::JoinSet;
 
-use roundtable_client::backup::{Header, LocalCopy, write_copies};
+use roundtable_client::backup::{Header, write_copies};
 use roundtable_client::report::units;
-use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::os;
+use roundtable_net::future::{boxed, spawn_blocking};
+use roundtable_state_machine::LocalCopy;
 
 #[derive(Debug, Default)]
 pub(super) struct SupersededCopies {

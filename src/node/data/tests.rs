@@ -4,8 +4,8 @@ use tempfile::TempDir;
 
 use super::*;
 use roundtable_core::id::ReplicaId;
-use roundtable_core::replication::HardState;
-use roundtable_core::ring::{DomainName, Host};
+use roundtable_replication::HardState;
+use roundtable_ring::{DomainName, Host};
 
 const OURS: SwarmId = SwarmId(1);
 const NEXT: SwarmId = SwarmId(2);

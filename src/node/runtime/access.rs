@@ -16,17 +16,17 @@ use super::Runtime;
 use crate::NodeEvent;
 use crate::inbox::Respond;
 use roundtable_core::access::{AccessList, ListError, Secret};
-use roundtable_core::future::boxed;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_core::member::MemberState;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
-    AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
-    Rpc,
-};
 use roundtable_net::Net;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_wire::{
+    AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
+};
 
 /// The most requests that wait for the disk or for other members.
 const MAX_UNANSWERED: usize = 256;

@@ -7,10 +7,10 @@ use crate::inbox::Respond;
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{AUDIT, Rights};
 use roundtable_core::id::{NodeId, PartitionId, Version};
-use roundtable_core::ring::PolicyChange;
-use roundtable_core::state_machine::{Imported, Operation};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{AccessChange, AccessRequest, NodeRequest, Request};
+use roundtable_ring::PolicyChange;
+use roundtable_state_machine::{Imported, Operation};
+use roundtable_wire::{AccessChange, AccessRequest, NodeRequest, Request};
 
 /// Within this time, the same act over the same link is a retry, or its request for another partition.
 const SAME_ACT: Duration = Duration::from_secs(10);

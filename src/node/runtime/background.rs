@@ -2,8 +2,8 @@
 
 use tokio::sync::Semaphore;
 
-use roundtable_core::future::{boxed, spawn_blocking};
-use roundtable_core::replication::SliceConfig;
+use roundtable_net::future::{boxed, spawn_blocking};
+use roundtable_replication::SliceConfig;
 
 /// Computations of a process that run at a time. More would take the processors from the node's task.
 static RUNNING: Semaphore = Semaphore::const_new(2);

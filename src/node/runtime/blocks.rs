@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::protocol::HeldData;
 use crate::services::Services;
 use roundtable_core::id::SwarmId;
-use roundtable_core::storage::SwarmBlocks;
+use roundtable_protocol::HeldData;
+use roundtable_storage::SwarmBlocks;
 
 /// The node's use of its directory of blocks. Dropping it frees the directory for the next node.
 pub(super) struct BlockTenancy {

@@ -8,14 +8,14 @@ use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
 use super::NodeSignals;
-use crate::protocol::NodeEvent;
 use crate::rpc::NodeRpc;
 use roundtable_client::Client;
 use roundtable_client::connection::new_client;
 use roundtable_client::health::inbound::can_be_dialled;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::Rpc as _;
+use roundtable_net::Rpc as _;
 use roundtable_net::{Identity, visit};
+use roundtable_protocol::NodeEvent;
 
 /// Pause before the first check, and after one that has failed. The user who has started the node is still looking then.
 const FIRST_PAUSE: Duration = Duration::from_millis(750);

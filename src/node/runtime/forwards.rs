@@ -10,12 +10,12 @@ use tokio::task::JoinSet;
 
 use crate::inbox::{Refusals, Respond};
 use roundtable_client::internal::SendWindows;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::overload::{Demand, MAX_WAITING_BYTES};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{MAX_WAIT_MS, Refusal, Request, Response, RpcError};
 use roundtable_net::Net;
+use roundtable_net::future::boxed;
+use roundtable_wire::overload::{Demand, MAX_WAITING_BYTES};
+use roundtable_wire::{MAX_WAIT_MS, Refusal, Request, Response, RpcError};
 
 /// The most requests that are being forwarded, per node. Waits count apart, so that they leave this room to work.
 const MAX_FORWARDS: usize = 4096;

@@ -11,11 +11,12 @@ use super::{ASK_TIMEOUT, Runtime};
 use crate::NodeEvent;
 use crate::inbox::Input;
 use roundtable_client::internal::descent_at;
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{AddLineage, Lineage, NodeResponse, Refusal, Response, Rpc};
 use roundtable_net::Net;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_wire::{AddLineage, Lineage, NodeResponse, Refusal, Response};
 
 /// Pause before a busy member is told again.
 const TELL_PAUSE: Duration = Duration::from_millis(250);

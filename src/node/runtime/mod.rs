@@ -7,7 +7,7 @@
 //! nothing for longer, the node behaves as with a full disk: it handles what needs no disk (reads, heartbeats), and
 //! other nodes take over its leaderships if they can; else writes are refused.
 //!
-//! Retries are recognised only for a limited time (see [`MAX_DEADLINE`](roundtable_core::state_machine::MAX_DEADLINE)), so no
+//! Retries are recognised only for a limited time (see [`MAX_DEADLINE`](roundtable_state_machine::MAX_DEADLINE)), so no
 //! copy of a request may wait here and be proposed much later. Each request is stamped when it arrives, and refused
 //! when it is too old. After the machine was suspended, all links are cut, because requests in their buffers have no
 //! stamp.
@@ -33,28 +33,29 @@ use tokio_util::sync::CancellationToken;
 
 use super::counters::{Counted, Counters};
 use super::data::Data;
-use super::disk_stalls::StallDetector;
 use super::dissolve::{AttemptResult, DissolveAttempt};
 use super::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
 use super::rpc::NodeRpc;
-use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
 use blocks::BlockTenancy;
 use forwards::Forwarder;
 use lineage::LineageState;
-use roundtable_client::backup::LocalCopy;
-use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::multiaddr::ip_in;
 use roundtable_core::request_map::RequestMap;
-use roundtable_core::state_machine::{Answer, Operation, Query};
-use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
-use roundtable_core::wire::{
+use roundtable_net::Rpc as _;
+use roundtable_net::future::boxed;
+use roundtable_net::{Batching, Net, NetEvent, Ticket, stand_back};
+use roundtable_protocol::disk_stalls::StallDetector;
+use roundtable_protocol::{Core, NodeEvent, Output, SealPurpose};
+use roundtable_state_machine::LocalCopy;
+use roundtable_state_machine::{Answer, Operation, Query};
+use roundtable_wire::{
     Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
-    Response, Rival, Rpc as _, Status,
+    Response, Rival, Status,
 };
-use roundtable_net::{Batching, Net, NetEvent, Ticket, ip_in, stand_back};
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
@@ -406,23 +407,23 @@ impl Runtime {
         }
     }
 
-    fn disk_event(&mut self, event: &storage::Event) -> Result<(), String> {
+    fn disk_event(&mut self, event: &roundtable_storage::Event) -> Result<(), String> {
         if let Some(data) = &mut self.data {
             data.note(event);
         }
         match event {
-            storage::Event::Persisted(batch) => {
+            roundtable_storage::Event::Persisted(batch) => {
                 self.disk.note_written(*batch);
                 let longest_sync = self.data.as_ref().and_then(Data::take_longest_sync);
                 self.core.persisted(*batch, longest_sync, self.clock.now());
                 let log_growth = self.data.as_ref().map_or(0, Data::log_growth_bytes);
                 self.rpc.services.blocks.store().set_log_growth(log_growth);
             }
-            storage::Event::Saved(id) => self.core.saved(*id, self.clock.now()),
-            storage::Event::Full => self.core.set_full(true),
-            storage::Event::NotFull => self.core.set_full(false),
-            storage::Event::SnapshotNeeded(_) => {}
-            storage::Event::Failed(error) => return Err(error.to_string()),
+            roundtable_storage::Event::Saved(id) => self.core.saved(*id, self.clock.now()),
+            roundtable_storage::Event::Full => self.core.set_full(true),
+            roundtable_storage::Event::NotFull => self.core.set_full(false),
+            roundtable_storage::Event::SnapshotNeeded(_) => {}
+            roundtable_storage::Event::Failed(error) => return Err(error.to_string()),
         }
         Ok(())
     }
@@ -813,7 +814,7 @@ async fn is_copy(net: &Net, node: NodeId, theirs: SwarmId, ours: SwarmId) -> Opt
 }
 
 /// The next event of the disk; never returns for a node without one.
-async fn next_disk_event(data: &mut Option<Data>) -> storage::Event {
+async fn next_disk_event(data: &mut Option<Data>) -> roundtable_storage::Event {
     match data {
         Some(data) => data.next_event().await,
         None => std::future::pending().await,

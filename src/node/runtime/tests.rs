@@ -4,23 +4,22 @@ use bytes::Bytes;
 
 use super::*;
 use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
-use crate::protocol::{CoreConfig, Creation};
 use crate::services::Services;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::id::{FencingToken, PartitionId, SessionId};
 use roundtable_core::level::Level;
-use roundtable_core::ring::PartitionCount;
-use roundtable_core::state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{
-    Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState,
-};
+use roundtable_net::Rpc;
 use roundtable_net::{Identity, Inbound, NetConfig, Role};
+use roundtable_protocol::{CoreConfig, Creation};
+use roundtable_ring::PartitionCount;
+use roundtable_state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
+use roundtable_wire::{Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, SwarmState};
 
 fn services() -> Arc<Services> {
-    let location = storage::BlockLocation::Temporary(std::env::temp_dir());
-    Services::new(storage::BlockStore::new(location, 0)).0
+    let location = roundtable_storage::BlockLocation::Temporary(std::env::temp_dir());
+    Services::new(roundtable_storage::BlockStore::new(location, 0)).0
 }
 
 /// A queue into the core, without a worker for jobs.
@@ -32,12 +31,12 @@ fn config_of_a_node() -> CoreConfig {
     CoreConfig {
         name: "test".to_owned(),
         node_name: None,
-        labels: roundtable_core::wire::Labels::default(),
-        seeds: crate::protocol::Seeds::default(),
+        labels: roundtable_wire::Labels::default(),
+        seeds: roundtable_protocol::Seeds::default(),
         partitions: PartitionCount::new(8).unwrap(),
-        replicas: roundtable_core::ring::ReplicaCount::Three,
+        replicas: roundtable_ring::ReplicaCount::Three,
         weight: 1,
-        takes_data: crate::protocol::TakesData::Always,
+        takes_data: roundtable_protocol::TakesData::Always,
         container_limit: u64::MAX,
         memory_limit: u64::MAX,
         creation: Creation::Never,

@@ -22,17 +22,17 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use jobs::Programs;
 pub use jobs::{Launcher, Offer, Offers};
-pub(crate) use shards::ShardQueues;
+pub use shards::ShardQueues;
 
 use blocks::{Blocks, Scrub};
 use channels::Mailboxes;
 use invite::InvitationService;
 use jobs::{Assignments, WorkQueue, Worker};
 use roundtable_client::Client;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::storage::BlockStore;
-use roundtable_core::wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_storage::BlockStore;
+use roundtable_wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
 
 /// The services of one node.
 #[derive(Debug)]

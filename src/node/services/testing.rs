@@ -17,13 +17,14 @@ use tempfile::TempDir;
 use super::{Blocks, Mailboxes};
 use roundtable_client::Client;
 use roundtable_client::internal::testing::{Net, client_over, node};
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::storage::{BlockLocation, BlockStore};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    BlockRequest, Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_storage::{BlockLocation, BlockStore};
+use roundtable_wire::{
+    BlockRequest, Description, Facts, NodeRequest, NodeResponse, Request, Response, RpcError,
 };
 
 /// The swarm of a [`Net`].
@@ -134,7 +135,7 @@ impl Rpc for Members {
             }
             Request::Node(NodeRequest::GetLineage(_)) => Ok(Response::Node(NodeResponse::GetLineage(None))),
             Request::Node(NodeRequest::GetPolicy(_)) => {
-                Ok(Response::Node(NodeResponse::GetPolicy(roundtable_core::ring::PlacementPolicy::default())))
+                Ok(Response::Node(NodeResponse::GetPolicy(roundtable_ring::PlacementPolicy::default())))
             }
             request => self.net.call(to, request, timeout).await,
         }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use super::{Node, NodeBuilder, REPLICAS, Reach};
 use roundtable_client::StartError;
 use roundtable_core::access::Secret;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::os;
+use roundtable_net::future::boxed;
 use roundtable_net::{NetError, port_in};
 use thread::NodeThread;
 

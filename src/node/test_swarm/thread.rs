@@ -7,7 +7,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use roundtable_core::future::{Boxed, boxed};
+use roundtable_net::future::{Boxed, boxed};
 
 /// A runtime on a thread of its own. Dropping this ends both.
 #[derive(Debug)]

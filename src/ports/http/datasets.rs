@@ -18,9 +18,9 @@ use super::response::{Answer, Body, BodyJson, Problem, json_answer, whole, with_
 use super::upload::Upload;
 use roundtable_client::report::json::{dataset_json, with_bytes};
 use roundtable_client::{Client, Dataset, DatasetError, DatasetWriter};
-use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES, MAX_BLOCKS};
-use roundtable_core::state_machine::{Replaces, SealedDataset};
-use roundtable_core::wire::BlockRefusal;
+use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES, MAX_BLOCKS};
+use roundtable_state_machine::{Replaces, SealedDataset};
+use roundtable_wire::BlockRefusal;
 
 /// The most datasets that are read at once, and the most that are written, each with up to 6 MiB. Further ones wait.
 pub(super) const MAX_TRANSFERS: usize = 32;

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use super::response::{Answer, TEXT, whole};
 use roundtable_client::Client;
 use roundtable_client::health::ready::should_get_requests;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
 
 /// The answer to `/livez`: fails only if a restart would help.
 pub(super) async fn live(client: &Client) -> Answer {

@@ -16,8 +16,8 @@ use roundtable_client::location::KeyLocation;
 use roundtable_client::report::json::{merged, readable, version_json, with_bytes};
 use roundtable_client::{Client, Error};
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::MAX_VALUE_BYTES;
-use roundtable_core::state_machine::logged::Kind;
+use roundtable_state_machine::MAX_VALUE_BYTES;
+use roundtable_state_machine::logged::Kind;
 
 /// The header with the time until a key expires.
 const TTL: &str = "roundtable-ttl-ms";

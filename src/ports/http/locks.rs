@@ -22,7 +22,7 @@ use roundtable_client::report::json::lock_json;
 use roundtable_client::report::units::duration;
 use roundtable_client::{Client, DEFAULT_LEASE, Error};
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::LockMode;
+use roundtable_state_machine::LockMode;
 
 /// Most locks in a list.
 const MAX_LISTED: usize = 1000;

@@ -10,7 +10,7 @@ use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, json_answer};
 use roundtable_client::report::members::{event_json, member_json};
 use roundtable_client::{Client, Members};
-use roundtable_core::wire::Labels;
+use roundtable_wire::Labels;
 
 pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
     let members: Value = chosen(client, parameters)?.list().await?.iter().map(member_json).collect();

@@ -8,11 +8,11 @@ use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::verdict::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::{CacheStats, Owner, PoolMember};
-use roundtable_core::wire::{
+use roundtable_net::ClientPort;
+use roundtable_wire::{
     DatasetTally, Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics,
     PartitionStatus, PeerView, RequestMetrics, RequestOutcome,
 };
-use roundtable_net::ClientPort;
 
 /// The type of the body.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -324,7 +324,7 @@ pub(super) fn of_certificate(expiry: u64) -> String {
 pub(super) fn example() -> NodeMetrics {
     use roundtable_client::report::testing::{node, replica, status};
     use roundtable_core::id::JobId;
-    use roundtable_core::wire::{JobMetrics, Latency, RequestKind, StorageStatus};
+    use roundtable_wire::{JobMetrics, Latency, RequestKind, StorageStatus};
 
     let mut buckets = [0; LATENCY_BOUNDS_US.len() + 1];
     (buckets[0], buckets[3]) = (2, 1);

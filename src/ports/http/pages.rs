@@ -13,7 +13,7 @@ use super::{HttpState, moment};
 use roundtable_client::internal::ListOptions;
 use roundtable_client::report::json::entry_json;
 use roundtable_client::{Client, Error};
-use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_state_machine::collection::AnyEntry;
 
 /// Keys in a page, if the request does not say how many.
 const DEFAULT_PAGE: usize = 100;

@@ -9,7 +9,7 @@ use super::response::{Answer, BodyJson, Problem};
 use super::upload::Upload;
 use roundtable_client::internal::{claim_of, failure};
 use roundtable_client::{Client, DEFAULT_LEASE, Error};
-use roundtable_core::state_machine::{Claim, MAX_CLAIMS, MAX_VALUE_BYTES, Operation, RegisterIf, Reply};
+use roundtable_state_machine::{Claim, MAX_CLAIMS, MAX_VALUE_BYTES, Operation, RegisterIf, Reply};
 
 /// Sets a key to the body, for one lease.
 pub(super) async fn register(

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::access::Denied;
 use super::entity_tag::EntityTag;
 use roundtable_client::{BulkError, Error, Outcome};
-use roundtable_core::state_machine::LimitError;
+use roundtable_state_machine::LimitError;
 
 /// Text in UTF-8.
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";

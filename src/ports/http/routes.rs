@@ -24,7 +24,8 @@ use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};
+use roundtable_net::Rpc;
+use roundtable_wire::{GetLoad, GetVerification, ListPeers, Metrics, SwarmState};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");

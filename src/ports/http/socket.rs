@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use roundtable_core::sync::lock;
-use roundtable_core::tcp;
+use roundtable_net::tcp;
 
 /// A client that takes no byte of its answers for this long is cut off.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,7 +12,7 @@ use roundtable_client::report::steps::{Step, commit, committed_json, key_of_cond
 use roundtable_client::report::units::parse_positive_duration;
 use roundtable_client::{Client, TransactionError};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{Change, Condition, MAX_TRANSACTION_KEYS};
+use roundtable_state_machine::{Change, Condition, MAX_TRANSACTION_KEYS};
 
 /// Longest body of a transaction.
 const MAX_BODY_BYTES: usize = 4 * 1024 * 1024;

@@ -17,7 +17,7 @@ use roundtable_client::internal::{AnyChange, Bearer, Watcher};
 use roundtable_client::report::json::{entry_json, lock_json, version_json, with_bytes};
 use roundtable_core::access::Need;
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::LockView;
+use roundtable_state_machine::LockView;
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
 const HEARTBEAT: Duration = Duration::from_secs(15);

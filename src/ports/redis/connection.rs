@@ -26,7 +26,7 @@ use super::session::Session;
 use roundtable_client::Client;
 use roundtable_client::internal::Bearer;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::Rpc as _;
+use roundtable_net::Rpc as _;
 
 /// Most commands of a pipeline that run and are answered together. What follows them waits.
 const MAX_PIPELINE: usize = 256;

@@ -7,9 +7,9 @@
 use super::reply::Reply;
 use super::scripts::Interrupted;
 use roundtable_client::{Error, Outcome, TransactionError};
-use roundtable_core::state_machine::collection::Fault;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
+use roundtable_state_machine::collection::Fault;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 
 /// How the error for an answer above the limit begins. After a script, only these words tell it from others.
 pub(super) const ANSWER_TOO_LONG: &str = "the answer would be too long";

@@ -64,10 +64,10 @@ pub use server::Password;
 
 use crate::tls::{self, Certificate};
 use roundtable_client::Client;
-use roundtable_core::future::boxed;
-use roundtable_core::tcp;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_net::tcp;
 use roundtable_net::{Accounts, ClientPort, LinkBudget};
 use server::ServerState;
 use session::Session;

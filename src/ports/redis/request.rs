@@ -8,7 +8,7 @@ use bytes::{Buf, BytesMut};
 use super::budget::{ARGUMENT_BYTES, MAX_COMMAND_BYTES, Share, no_memory};
 use super::commands;
 use super::reply::Reply;
-use roundtable_core::state_machine::integer;
+use roundtable_state_machine::integer;
 
 /// A longer argument gets the error of Redis, word for word.
 const MAX_BULK_BYTES: usize = 512 * 1024 * 1024;

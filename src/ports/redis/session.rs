@@ -17,9 +17,9 @@ use super::reply::{Protocol, Reply};
 use super::server::{ClientInfo, Password, ServerState, Subscriber};
 use roundtable_client::internal::Bearer;
 use roundtable_core::access::AccessList;
-use roundtable_core::state_machine::Database;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_state_machine::Database;
 
 /// Time in which a client must give the password.
 const LOGIN_LIMIT: Duration = Duration::from_secs(10);

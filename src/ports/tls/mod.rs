@@ -124,7 +124,7 @@ impl Certificate {
             tokio::time::sleep(RENEW_INTERVAL).await;
             let files = Arc::clone(&self.0);
             // It fails only when the runtime ends.
-            drop(roundtable_core::future::spawn_blocking(move || files.renew()).await);
+            drop(roundtable_net::future::spawn_blocking(move || files.renew()).await);
         }
     }
 }

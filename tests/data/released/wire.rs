@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
-use roundtable_core::gossip::identity::{Gossip, WireHeader, WireMember};
+use roundtable_gossip::identity::{Gossip, WireHeader, WireMember};
 use roundtable_core::level::Level;
-use roundtable_core::replication::config::ConfigStep;
-use roundtable_core::state_machine::collection::Action;
-use roundtable_core::state_machine::{Command, Kind};
-use roundtable_core::wire::{Handicap, Message, Request, Response, encode};
+use roundtable_wire::raft::ConfigStep;
+use roundtable_state_machine::collection::Action;
+use roundtable_state_machine::{Command, Kind};
+use roundtable_wire::{Handicap, Message, Request, Response, encode};
 use serde::Serialize;
 
 /// The encoding of a value, the names in it, and its level if it has one.

@@ -7,12 +7,12 @@ use roundtable::{
     PartitionId, Rights, Rpc, SessionId, StartError, Ticket, TransactionError, Version,
 };
 use roundtable_core::access::AccessList;
-use roundtable_core::state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
-use roundtable_core::wire::{
+use roundtable_net::Role;
+use roundtable_state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
+use roundtable_wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
     Recover, Refusal, Renewal, Request, Response, ShardMessage, Stop, View,
 };
-use roundtable_net::Role;
 
 use crate::fixtures::peer::knock;
 use crate::fixtures::program::Machine;

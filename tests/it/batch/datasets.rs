@@ -12,7 +12,7 @@ use roundtable_client::health::problems::ProblemKind;
 use roundtable_client::health::ready::readiness;
 use roundtable_client::health::stopping::{StopSafety, stop_safety};
 use roundtable_client::health::{Checkup, Purpose};
-use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
+use roundtable_core::dataset::MAX_BLOCK_BYTES;
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::program::Machine;

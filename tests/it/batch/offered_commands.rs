@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roundtable::{Limits, Rights, Rpc, WorkError};
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::JobId;
-use roundtable_core::wire::{Callers, CommandCall, Refusal, Request, Response, WorkRequest, WorkResponse};
 use roundtable_net::Role;
+use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
+use roundtable_wire::{Callers, CommandCall, Refusal, Request, Response, WorkRequest, WorkResponse};
 use rustix::process::{Pid, Signal, test_kill_process};
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roundtable::{Format, MIN_JOB_MEMORY, Node, Order, Program, Rpc, SortKey as Key};
-use roundtable_core::wire::RANGE_BLOCKS;
+use roundtable_wire::RANGE_BLOCKS;
 use tempfile::TempDir;
 
 use crate::fixtures::datasets::{get, put};

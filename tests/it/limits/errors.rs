@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use roundtable::http::{Access, Listener, Server};
 use roundtable::{Format, Limits, Node, Program, ProgramError, ProgramSite as Site, Rights, WorkError};
-use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::wire::Callers;
+use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
+use roundtable_wire::Callers;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roundtable::{Client, Error, LockError, LockGuard, Node, NodeId, Rpc};
-use roundtable_core::ring::{PartitionCount, RingPosition};
+use roundtable_ring::{PartitionCount, RingPosition};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use roundtable::{Client, NodeId, Rpc, SwarmId, SwarmView};
-use roundtable_core::ring::Growth;
-use roundtable_core::state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
+use roundtable_ring::Growth;
+use roundtable_state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
+use roundtable_wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 

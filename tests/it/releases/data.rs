@@ -9,9 +9,9 @@ use futures::TryStreamExt as _;
 use roundtable::{Error, FencingToken, Format, Level, Node, NodeId, PartitionId, ReplicaCount, SwarmId};
 use roundtable_client::backup::{RestoreMode, TimeOff};
 use roundtable_core::codec::decode;
-use roundtable_core::state_machine::{Answer, Query, StateMachine};
-use roundtable_core::storage::{DataDir, Store, StoreConfig};
-use roundtable_core::wire::{Descent, GetLineage, GetPolicy};
+use roundtable_state_machine::{Answer, Query, StateMachine};
+use roundtable_storage::{DataDir, Store, StoreConfig};
+use roundtable_wire::{Descent, GetLineage, GetPolicy};
 
 use crate::fixtures::redis::{Redis, serve};
 use crate::fixtures::releases::{Release, copy, fixture};

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use roundtable::SwarmId;
-use roundtable_core::storage::DataDir;
+use roundtable_storage::DataDir;
 
 use crate::fixtures::program::{Machine, finish};
 use crate::fixtures::swarm::{client_of, machine, on, start, within};

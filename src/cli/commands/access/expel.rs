@@ -17,8 +17,8 @@ use roundtable_client::health::missing::count_without_majority;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
 
 /// Shut a node out for good, and change the secret
 #[derive(Debug, Args)]

@@ -21,11 +21,12 @@ use roundtable_client::invite::MAX_INVITATIONS;
 use roundtable_client::layout::Layout;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, plain_address};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
-use roundtable_net::{Ticket, is_loopback};
+use roundtable_core::member::MemberState;
+use roundtable_core::multiaddr::is_loopback;
+use roundtable_net::Ticket;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
@@ -277,7 +278,7 @@ mod tests {
     use super::*;
     use roundtable_client::report::testing::{node, replica, status, view};
     use roundtable_client::report::view::name;
-    use roundtable_core::wire::PartitionStatus;
+    use roundtable_wire::PartitionStatus;
 
     #[test]
     fn only_a_swarm_that_waits_for_missing_nodes_gets_a_warning() {

@@ -26,8 +26,8 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
 use roundtable_client::{AccessChanged, Error};
 use roundtable_core::access::Rights;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_core::member::MemberState;
 use roundtable_net as net;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.

@@ -19,10 +19,10 @@ use crate::output::progress::copying;
 use crate::output::render::quote;
 use roundtable_client::DatasetError;
 use roundtable_client::jobs::Rows;
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::table::{Converter, Restorer};
-use roundtable_core::future::{boxed, spawn_blocking};
+use roundtable_compute::table::{Converter, Restorer};
+use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
+use roundtable_net::future::{boxed, spawn_blocking};
 
 /// Pieces that wait between the thread and the network.
 const WAITING_PIECES: usize = 2;

@@ -20,12 +20,12 @@ pub(crate) use roundtable_client::report::json::summary_json;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::{DatasetError, DatasetWriter, Error, Outcome};
-use roundtable_core::batch::dataset::{CutError, DatasetSummary, Format, RecordError};
-use roundtable_core::batch::table::Restorer;
-use roundtable_core::future::spawn_blocking;
+use roundtable_compute::table::Restorer;
+use roundtable_core::dataset::{CutError, DatasetSummary, Format, RecordError};
 use roundtable_core::id::Version;
 use roundtable_core::text::Encoder;
-use roundtable_core::wire::BlockRefusal;
+use roundtable_net::future::spawn_blocking;
+use roundtable_wire::BlockRefusal;
 
 /// Bytes read from a file at once.
 const READ_BYTES: usize = 256 * 1024;

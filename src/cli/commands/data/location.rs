@@ -20,10 +20,10 @@ use crate::output::render::{note, printable};
 use roundtable_client::DatasetError;
 use roundtable_client::blocks::Temporary;
 use roundtable_client::report::plural::counted;
-use roundtable_core::batch::dataset::{DatasetSummary, Format};
-use roundtable_core::batch::table::{Converter, InputKind, Restorer};
-use roundtable_core::state_machine::MAX_KEY_BYTES;
+use roundtable_compute::table::{Converter, InputKind, Restorer};
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::text::{Encoder, Encoding};
+use roundtable_state_machine::MAX_KEY_BYTES;
 
 /// Before a name that means a dataset, whatever files there are.
 const DATASET: &[u8] = b"dataset:";

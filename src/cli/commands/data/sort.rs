@@ -25,11 +25,11 @@ use roundtable_client::jobs::SortStream;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::{SortError, SortProgress, SortStage, SortSummary, jobs};
-use roundtable_core::batch::dataset::{DatasetSummary, Format};
-use roundtable_core::batch::sort::{Key, Order};
-use roundtable_core::batch::table::{By, Compare, Converter, DateOrder, Purpose, Reading, Restorer};
+use roundtable_compute::sort::{Key, Order};
+use roundtable_compute::table::{By, Compare, Converter, DateOrder, Purpose, Reading, Restorer};
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::text::Encoding;
-use roundtable_core::wire::WorkError;
+use roundtable_wire::WorkError;
 
 /// Why a sort on the nodes begins anew.
 const LOST: &str = "a node has failed or is full: sorting once more, with replicas of the temporary data";

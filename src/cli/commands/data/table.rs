@@ -4,8 +4,8 @@ use clap::Args;
 
 use super::location::Input;
 use crate::output::exit::{Code, Failure};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::table::{By, InputKind, Reading};
+use roundtable_compute::table::{By, InputKind, Reading};
+use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 
 // No doc comment: clap would show it as the command's description.

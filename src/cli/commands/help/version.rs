@@ -15,7 +15,7 @@ pub(crate) struct Version {}
 impl Command for Version {
     async fn run(self, _: &Target, output: Output) -> Result<(), Failure> {
         let version = env!("CARGO_PKG_VERSION");
-        let protocol = roundtable_core::wire::PROTOCOL_VERSION;
+        let protocol = roundtable_wire::PROTOCOL_VERSION;
         let level = roundtable_core::level::Level::LATEST;
         output.answer(
             || format!("roundtable {version}, protocol {protocol}, level {level}"),

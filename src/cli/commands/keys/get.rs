@@ -10,7 +10,7 @@ use crate::output::advice::followed_by;
 use crate::output::entry::{entry_json, not_found, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use roundtable_core::state_machine::logged::Kind;
+use roundtable_state_machine::logged::Kind;
 
 /// Print a key's value
 #[derive(Debug, Args)]

@@ -17,7 +17,7 @@ use crate::output::listing::{ListingSpool, naming_live};
 use crate::output::render::{Output, printable};
 use roundtable_client::internal::{ListOptions, Wanted};
 use roundtable_client::report::json::NamedBytes;
-use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_state_machine::collection::AnyEntry;
 
 /// List keys
 #[derive(Debug, Args)]

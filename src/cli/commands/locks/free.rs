@@ -15,7 +15,7 @@ use roundtable_client::Error;
 use roundtable_client::report::json::with_bytes;
 use roundtable_client::report::units;
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::ClaimView;
+use roundtable_state_machine::ClaimView;
 
 pub(super) async fn free(
     client: &Client,

@@ -14,7 +14,7 @@ use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Launch, passed_on};
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 use roundtable_client::{LockError, LockGuard};
-use roundtable_core::state_machine::LockMode;
+use roundtable_state_machine::LockMode;
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);

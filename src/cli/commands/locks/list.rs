@@ -15,7 +15,7 @@ use crate::output::render::{Output, note, printable};
 use roundtable_client::report::json::{lock_json, mode};
 use roundtable_client::report::units;
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::{ClaimView, LockView};
+use roundtable_state_machine::{ClaimView, LockView};
 
 /// Show holders and waiters of locks
 #[derive(Debug, Args)]
@@ -103,7 +103,7 @@ mod tests {
 
     use super::*;
     use roundtable_core::id::{SessionId, Version};
-    use roundtable_core::state_machine::{Claim, LockMode};
+    use roundtable_state_machine::{Claim, LockMode};
 
     #[test]
     fn holders_and_waiters_are_a_line_each() {

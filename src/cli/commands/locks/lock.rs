@@ -11,7 +11,7 @@ use crate::options::input::Key;
 use crate::os::words::ON_COMMANDS;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use roundtable_core::state_machine::LockMode;
+use roundtable_state_machine::LockMode;
 
 /// Run a command while holding a lock
 #[derive(Debug, Args)]

@@ -22,7 +22,7 @@ use crate::supervisor::{Attended, Launch, cannot_start};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 use roundtable_client::{Owner, PoolMember, Serve, Shard, ShardError, ShardResult, Shards as Pool};
-use roundtable_core::ring::MAX_PARTITIONS;
+use roundtable_ring::MAX_PARTITIONS;
 
 /// Divide work among machines: run a command per shard
 #[derive(Debug, Args)]

@@ -13,7 +13,7 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{leads, name};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_wire::{MemberView, SwarmView};
 
 /// Show how many partitions each node owns and holds
 #[derive(Debug, Args)]
@@ -139,7 +139,7 @@ mod tests {
     use crate::output::render::Format;
     use roundtable_client::report::members::MemberDetails;
     use roundtable_client::report::testing::view;
-    use roundtable_core::gossip::MemberState;
+    use roundtable_core::member::MemberState;
 
     fn plain() -> Output {
         Output::plain(Format::Text)

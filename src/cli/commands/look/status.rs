@@ -25,7 +25,7 @@ use roundtable_client::report::view::{memory_text, missing_json, missing_text, n
 use roundtable_client::report::{names, rivals, units};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
+use roundtable_wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
 #[derive(Debug, Args)]
@@ -406,9 +406,9 @@ impl From<Unready> for Failure {
 mod tests {
     use super::*;
     use roundtable_client::report::testing::{member, node, replica, status};
-    use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
-    use roundtable_core::wire::{MemoryStatus, PartitionStatus};
+    use roundtable_core::member::MemberState;
+    use roundtable_wire::{MemoryStatus, PartitionStatus};
 
     fn verdict(status: &NodeStatus) -> Result<(), Failure> {
         Ok(roundtable_client::health::ready::serves(status)?)

@@ -12,7 +12,7 @@ use roundtable_client::location::KeyLocation;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::SwarmView;
+use roundtable_wire::SwarmView;
 
 /// Show which nodes hold a key
 #[derive(Debug, Args)]

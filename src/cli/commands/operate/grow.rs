@@ -13,7 +13,7 @@ use roundtable_client::GrowError;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
-use roundtable_core::ring::MAX_PARTITIONS;
+use roundtable_ring::MAX_PARTITIONS;
 
 /// Double the partitions while the swarm serves
 #[derive(Debug, Args)]

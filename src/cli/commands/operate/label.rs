@@ -10,7 +10,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
 use roundtable_client::report::members::labels_json;
 use roundtable_client::report::view::name;
-use roundtable_core::wire::{ChangeLabels, LabelError, Labels};
+use roundtable_wire::{ChangeLabels, LabelError, Labels};
 
 /// Change the labels of a running node
 #[derive(Debug, Args)]

@@ -22,9 +22,9 @@ use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
 use roundtable_client::{Client, Error};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{self, MemberView, NodeStatus, SwarmView};
+use roundtable_core::member::MemberState;
+use roundtable_wire::{MemberView, NodeStatus, SwarmView};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -133,7 +133,7 @@ impl Leave {
         match asked {
             Ok(()) => Ok(true),
             Err(Error::Unknown) => Ok(false),
-            Err(Error::Refused(why)) if why == wire::Leave::UNREADABLE_BLOCKS => {
+            Err(Error::Refused(why)) if why == roundtable_wire::Leave::UNREADABLE_BLOCKS => {
                 Err(Failure::other(format!(
                     "not left: {why}; fix the directory `blocks` in its data directory, delete the datasets that \
                      `roundtable doctor` names, or give the blocks up with --discard-data"

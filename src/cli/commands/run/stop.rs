@@ -20,7 +20,7 @@ use roundtable_client::report::units::parse_duration;
 use roundtable_client::report::view::name;
 use roundtable_client::{Client, Error, LockError};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::SwarmState;
+use roundtable_wire::SwarmState;
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

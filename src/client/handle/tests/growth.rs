@@ -5,7 +5,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::*;
-use roundtable_core::mutation::{Mutation, finds_in_time};
+use roundtable_core::mutation::Mutation;
+use roundtable_net::testing::finds_in_time;
 
 fn keys(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|number| format!("key{number:05}").into_bytes()).collect()
@@ -61,7 +62,7 @@ async fn a_transaction_stays_whole_when_its_keys_part() {
 #[ignore = "slow"]
 fn a_scan_returns_each_key_once_and_in_order_across_two_splits() {
     finds_in_time(Mutation::UpperHalfSkipped, async || {
-        let count = 3 * roundtable_core::state_machine::MAX_SCAN_ENTRIES as usize + 500;
+        let count = 3 * roundtable_state_machine::MAX_SCAN_ENTRIES as usize + 500;
         let (net, client) = filled(1, count).await;
         let mut scan = client.scan("key").map(|entry| entry.unwrap().0);
         let mut found: Vec<_> = scan.by_ref().take(10).collect().await;

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::blocks::publish;
-use roundtable_core::batch::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
+use roundtable_core::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
 use roundtable_core::id::DatasetId;
-use roundtable_core::state_machine::{
+use roundtable_state_machine::{
     Command, MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_KEY_BYTES, MAX_LEASE_MS, MAX_NOTE_BYTES,
     MAX_SESSIONS, MAX_TRANSACTION_KEYS, MAX_VALUE_BYTES, MAX_WAITERS, Origin, PartitionTime, RegisterIf,
 };

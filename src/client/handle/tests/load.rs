@@ -4,8 +4,9 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 
 use super::*;
-use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::MAX_REMEMBERED;
+use roundtable_core::mutation::Mutation;
+use roundtable_net::testing::finds_in_time;
+use roundtable_state_machine::MAX_REMEMBERED;
 
 /// A client that knows its swarm of one partition.
 async fn connected() -> (Net, Client) {

@@ -25,11 +25,11 @@ use crate::kv::values::{Contents, Update};
 use crate::kv::watch::KeyChange;
 use crate::locks::Registration;
 use crate::transactions::{Attempt, TransactionError};
-use roundtable_core::state_machine::{Change, Claim, Condition, Kind, LimitError, LockMode};
+use roundtable_state_machine::{Change, Claim, Condition, Kind, LimitError, LockMode};
 
 use super::*;
 use roundtable_core::seeds::seeds;
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 #[tokio::test(start_paused = true)]
 async fn every_operation_does_what_it_says() {

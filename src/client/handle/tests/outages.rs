@@ -12,7 +12,7 @@ use crate::backup::RestoreError;
 use crate::jobs::{JobError, SortError, UploadError};
 use crate::locks::LockError;
 use crate::shards::Shard;
-use roundtable_core::batch::sort::Order;
+use roundtable_compute::sort::Order;
 
 const OUTAGE: Duration = Duration::from_secs(20);
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use roundtable_core::level::Level;
-use roundtable_core::state_machine::StateMachine;
-use roundtable_core::wire::{Response, RpcError};
+use roundtable_state_machine::StateMachine;
+use roundtable_wire::{Response, RpcError};
 
 /// A node that gives these answers, the last one first.
 #[derive(Clone)]

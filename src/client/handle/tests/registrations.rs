@@ -72,7 +72,7 @@ async fn ten_thousand_keys_cost_a_few_messages_a_lease() {
     let net = Net::new();
     let client = net.client();
     let all = (0..10_000).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
-    let guards = roundtable_core::future::try_join_all(500, all).await.unwrap();
+    let guards = roundtable_net::future::try_join_all(500, all).await.unwrap();
     sleep(LEASE + 500 * MS).await;
     assert!(net.renewal_messages() <= 4, "{} messages", net.renewal_messages());
     assert_eq!(client.scan("k").try_collect::<Vec<_>>().await.unwrap().len(), guards.len());
@@ -83,7 +83,7 @@ async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
     let net = Net::new();
     let client = net.client();
     let all = (0..40).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
-    let guards = roundtable_core::future::try_join_all(40, all).await.unwrap();
+    let guards = roundtable_net::future::try_join_all(40, all).await.unwrap();
     client.put("k0", "lasting").await.unwrap();
     net.grow();
     sleep(4 * LEASE).await;

@@ -5,8 +5,8 @@ use super::*;
 /// Two keys in different partitions, the first in the lower one.
 fn apart() -> (String, String) {
     let partition = |key: &str| {
-        let count = roundtable_core::ring::PartitionCount::new(PARTITIONS).unwrap();
-        count.partition_of(roundtable_core::ring::RingPosition::of_key(key.as_bytes()))
+        let count = roundtable_ring::PartitionCount::new(PARTITIONS).unwrap();
+        count.partition_of(roundtable_ring::RingPosition::of_key(key.as_bytes()))
     };
     let first = "a".to_owned();
     let other = (0..1000).map(|number| format!("b{number}")).find(|key| partition(key) > partition(&first));
@@ -132,7 +132,7 @@ impl Rpc for Slow {
         to: NodeId,
         request: Request,
         timeout: Duration,
-    ) -> Result<roundtable_core::wire::Response, roundtable_core::wire::RpcError> {
+    ) -> Result<roundtable_wire::Response, roundtable_wire::RpcError> {
         let delay = self.1.lock().unwrap().random_range(0..60);
         sleep(delay * MS).await;
         self.0.call(to, request, timeout).await
@@ -251,9 +251,8 @@ async fn every_wait_is_short_while_clients_contend_and_cancel_and_the_swarm_grow
                 continue;
             };
             let done = done.unwrap();
-            let amounts = keys
-                .iter()
-                .filter_map(|key| roundtable_core::state_machine::integer(&done.entry(key)?.value));
+            let amounts =
+                keys.iter().filter_map(|key| roundtable_state_machine::integer(&done.entry(key)?.value));
             assert_eq!(amounts.sum::<i64>(), 0);
         }
     };

@@ -5,8 +5,9 @@ use std::pin::pin;
 use futures::StreamExt as _;
 
 use super::*;
-use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::StateMachine;
+use roundtable_core::mutation::Mutation;
+use roundtable_net::testing::finds_in_time;
+use roundtable_state_machine::StateMachine;
 
 #[test]
 fn a_watch_and_an_observer_end_only_by_an_outage_longer_than_the_deadline() {

@@ -18,13 +18,14 @@ use crate::jobs::coordinator::{self, LOOK_INTERVAL, UNREACHABLE_LIMIT, linked_wo
 use crate::jobs::{FailedRecord, JobError, JobProgress, JobStage, JobSummary};
 use crate::report::view;
 use roundtable_core::access::Rights;
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::future::boxed;
+use roundtable_core::dataset::Format;
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
-    Callers, Capacity, CommandCall, CommandEnd, ProgramRef, Refusal, Request, Response, Rpc, RpcError,
-    WorkError, WorkRequest, WorkResponse,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_wire::{
+    Callers, Capacity, CommandCall, CommandEnd, ProgramRef, Refusal, Request, Response, RpcError, WorkError,
+    WorkRequest, WorkResponse,
 };
 
 /// Most bytes of a job's failed records, with their errors.

@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 
 use crate::blocks::BlockTransfer;
 use crate::jobs::JobError;
-use roundtable_core::batch::dataset::{BlockId, Format, Manifest};
-use roundtable_core::batch::table::Cells;
+use roundtable_compute::table::Cells;
 use roundtable_core::codec;
-use roundtable_core::future::spawn_blocking;
+use roundtable_core::dataset::{BlockId, Format, Manifest};
 use roundtable_core::os::FileAt;
+use roundtable_net::future::spawn_blocking;
 
 /// The input of a command.
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]

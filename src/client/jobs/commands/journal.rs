@@ -17,10 +17,10 @@ use tokio::sync::watch;
 
 use super::MAX_COMMAND_RECORDS;
 use roundtable_core::codec::MAX_MESSAGE_BYTES;
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::os::FileAt;
 use roundtable_core::private;
+use roundtable_net::future::spawn_blocking;
 
 /// The version of the format.
 const FORMAT: u32 = 1;

@@ -29,12 +29,12 @@ use super::{JobError, JobProgress, JobSummary, coordinator};
 use crate::blocks::{BlockTransfer, Placement};
 use crate::handle::Client;
 use dispatch::Dispatch;
-use roundtable_core::batch::compute::Limits;
+use roundtable_compute::programs::Limits;
 use roundtable_core::codec;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Capacity, OfferedCommand, WorkRequest, WorkResponse};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::{Capacity, OfferedCommand, WorkRequest, WorkResponse};
 
 /// Most records of a job that runs a command.
 const MAX_COMMAND_RECORDS: u64 = 10_000_000;

@@ -18,7 +18,7 @@ use crate::jobs::limits::MAX_SLOTS;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Callers, Capacity};
+use roundtable_wire::{Callers, Capacity};
 
 /// Time between two questions to a member that offers no such command: it may restart with one.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);

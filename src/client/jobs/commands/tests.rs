@@ -10,7 +10,7 @@ use super::queue::{PROBE_INTERVAL, Queue, Step};
 use crate::handle::testing::node;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Callers, Capacity};
+use roundtable_wire::{Callers, Capacity};
 
 /// What a member does with a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,12 +11,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::blocks::Placement;
-use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
-use roundtable_core::batch::sort::RunPart;
+use roundtable_compute::sort::RunPart;
+use roundtable_core::dataset::MAX_BLOCK_BYTES;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{InputRef, MAX_RUNS, MAX_TASK_BLOCKS, RunRef, WorkError};
+use roundtable_wire::{InputRef, MAX_RUNS, MAX_TASK_BLOCKS, RunRef, WorkError};
 
 /// Bytes of memory that a sort task needs per record, beside the record itself.
 const RECORD_BYTES: u64 = 40;

@@ -1,9 +1,9 @@
 use super::*;
-use roundtable_core::batch::compute::ProgramError;
-use roundtable_core::batch::dataset::{BlockId, BlockInfo};
-use roundtable_core::gossip::MemberState;
+use roundtable_compute::programs::ProgramError;
+use roundtable_core::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::{DatasetId, SwarmId};
-use roundtable_core::wire::{MemberView, Site, SwarmView};
+use roundtable_core::member::MemberState;
+use roundtable_wire::{MemberView, Site, SwarmView};
 
 const SIZES: Sizes = Sizes { task_bytes: 400, table_bytes: 4000 };
 const NOW: Timestamp = Timestamp::ZERO;

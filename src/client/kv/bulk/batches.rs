@@ -25,13 +25,13 @@ use std::time::Duration;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::{Map, PartitionRef};
-use roundtable_core::future::{ALL_AT_ONCE, Yielder, join_all};
-use roundtable_core::overload::{BatchLimits, BatchWindow};
-use roundtable_core::state_machine::logged::{Change, Condition};
-use roundtable_core::state_machine::{
+use roundtable_core::sync::lock;
+use roundtable_net::future::{ALL_AT_ONCE, Yielder, join_all};
+use roundtable_state_machine::logged::{Change, Condition};
+use roundtable_state_machine::{
     Abort, Key, MAX_IMPORTED, MAX_IMPORTED_BYTES, Operation, Part, Reply, Transacted,
 };
-use roundtable_core::sync::lock;
+use roundtable_wire::overload::{BatchLimits, BatchWindow};
 
 /// Writes of a batch that are sent at the same time after it has fallen apart.
 const CONCURRENT_KEYS: usize = 32;

@@ -17,10 +17,10 @@ pub use tally::{BulkError, keep_failure, shortened};
 
 use crate::handle::into_bytes::{IntoBytes, IntoPair, bytes_of};
 use crate::handle::{Client, Error, ttl_ms};
-use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::state_machine::Operation;
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::Operation;
+use roundtable_state_machine::logged::Change;
 use tally::{KeyTally, KeyWrite};
 
 /// The most pairs that are taken from an iterator before they are written.
@@ -42,7 +42,7 @@ impl<R: Rpc> Client<R> {
     /// writes. Under a lock, write with [`LockGuard::held`](crate::LockGuard::held).
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::BulkError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::BulkError> {
     /// client.put_many((0..1_000_000).map(|seat| (format!("seats/{seat}"), "free"))).await?;
     /// assert_eq!(client.delete_prefix("seats/").await?, 1_000_000);
     /// # Ok(())

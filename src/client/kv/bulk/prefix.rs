@@ -11,11 +11,11 @@ use super::tally::{BulkError, KeyTally};
 use crate::handle::{Client, Error};
 use crate::kv::listing::{ListBudget, Lister, Page, Rest};
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{Boxed, boxed, try_join_all};
-use roundtable_core::overload::BatchLimits;
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Key, Query};
-use roundtable_core::wire::Consistency;
+use roundtable_net::future::{Boxed, boxed, try_join_all};
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{Key, Query};
+use roundtable_wire::Consistency;
+use roundtable_wire::overload::BatchLimits;
 
 /// The most keys of a page. A leader remembers eight times as many for the clients that listen to events.
 const PAGE_KEYS: usize = 512;

@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use super::batches::{BulkJob, BulkWrite, WriteOutcome};
 use crate::handle::{Error, Outcome};
 use crate::routing::call::unexpected;
-use roundtable_core::state_machine::Key;
-use roundtable_core::state_machine::logged::Change;
 use roundtable_core::sync::lock;
+use roundtable_state_machine::Key;
+use roundtable_state_machine::logged::Change;
 
 /// A longer key is cut short in a message.
 const MAX_SHOWN_BYTES: usize = 200;

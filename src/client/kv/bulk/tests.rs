@@ -19,9 +19,9 @@ use crate::kv::listing::ListOptions;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
-use roundtable_core::state_machine::{Key, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Refusal, Request, Response, RpcError};
+use roundtable_state_machine::{Key, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use roundtable_wire::{Refusal, Request, Response, RpcError};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::leases::safe_share;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{CacheGrant, Database, Entry, Key, KeyFingerprint, Kind};
 use roundtable_core::time::Timestamp;
+use roundtable_state_machine::{CacheGrant, Database, Entry, Key, KeyFingerprint, Kind};
 
 /// A key gains a point with each read that finds it unchanged, and loses this many with each change. It is cached while
 /// it has points: each change of a cached key costs its writer a round trip.

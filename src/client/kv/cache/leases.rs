@@ -7,11 +7,9 @@ use std::time::Duration;
 use super::keys::KeyCopy;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{
-    CacheGrant, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST,
-};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
+use roundtable_state_machine::{CacheGrant, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST};
 
 /// Each read earns credit for one renewal interval. Renewals begin at the first amount of credit; the second is its
 /// limit.

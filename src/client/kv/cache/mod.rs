@@ -16,15 +16,16 @@ use crate::routing::call::unexpected;
 use keys::{CachedKeys, KeyCopy};
 use leases::CacheLeases;
 use roundtable_core::access::Need;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, Version};
-use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{
-    Answer, CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query,
-};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Consistency, Request, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::Entry;
+use roundtable_state_machine::{
+    Answer, CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query,
+};
+use roundtable_wire::{Consistency, Request, Response};
 
 /// After this time without an answer, a cache gives up its leases at a node. They have lapsed long before.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -163,7 +164,7 @@ impl<R: Rpc> Client<R> {
     /// idle cache sends nothing and delays nobody.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::Error> {
     /// let flags = client.cached(16 << 20);
     /// let is_on = flags.get("flags/new-checkout").await?.is_some();
     /// # Ok(())

@@ -6,8 +6,8 @@ use super::KeyHandle;
 use crate::handle::KeyError;
 use crate::kv::values::fields;
 use crate::routing::call::unexpected;
-use roundtable_core::state_machine::collection::{Action, Span};
-use roundtable_core::state_machine::{joined, strings};
+use roundtable_state_machine::collection::{Action, Span};
+use roundtable_state_machine::{joined, strings};
 
 /// Fields with values, from [`Client::hash`](crate::Client::hash). [`Database`](super::Database) describes errors and
 /// cancellation.

@@ -6,8 +6,8 @@ use super::take::Taking;
 use super::{KeyHandle, Take, ranks};
 use crate::handle::KeyError;
 use crate::kv::values::owned;
-use roundtable_core::state_machine::collection::Action;
-use roundtable_core::state_machine::joined;
+use roundtable_state_machine::collection::Action;
+use roundtable_state_machine::joined;
 
 /// Elements in a row, from [`Client::list`](crate::Client::list). [`Database`](super::Database) describes errors and
 /// cancellation.
@@ -15,7 +15,7 @@ use roundtable_core::state_machine::joined;
 /// A reliable queue keeps each job in the swarm until it is done. After a crash, the worker finds it in its own list:
 ///
 /// ```no_run
-/// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+/// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
 /// let (jobs, mine) = (client.list("{mail}/jobs"), client.list("{mail}/worker-1"));
 /// jobs.push_back("greet ada").await?;
 /// while let Some(job) = jobs.move_to(&mine).wait(std::time::Duration::MAX).await? {

@@ -23,13 +23,13 @@ pub use take::Take;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::routing::call::unexpected;
 use crate::transactions::Attempt;
-use roundtable_core::future::boxed;
-use roundtable_core::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned, Span};
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{
-    self, Answer, Edited, Edits, Key, Operation, Part, Query, Reply, Transacted, joined, strings,
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned, Span};
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{
+    Answer, Edited, Edits, Key, Operation, Part, Query, Reply, Transacted, joined, strings,
 };
-use roundtable_core::wire::Rpc;
 
 impl<R: Rpc> Client<R> {
     /// One of the 16 databases of Redis clients. All other methods use database 0.
@@ -62,7 +62,7 @@ impl<R: Rpc> Client<R> {
     }
 
     fn first_database(&self) -> Database {
-        Database { client: self.erased(), number: state_machine::Database::FIRST }
+        Database { client: self.erased(), number: roundtable_state_machine::Database::FIRST }
     }
 }
 
@@ -111,7 +111,7 @@ impl<R: Rpc> Attempt<R> {
 #[derive(Debug, Clone)]
 pub struct Database {
     client: Client,
-    number: state_machine::Database,
+    number: roundtable_state_machine::Database,
 }
 
 impl Database {

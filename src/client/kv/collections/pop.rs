@@ -9,9 +9,9 @@ use super::KeyHandle;
 use crate::handle::{Error, KeyError, Outcome, failure};
 use crate::routing::call::{self, Call, CallOutcome, UnansweredWrite};
 use crate::routing::driven::driven;
-use roundtable_core::future::boxed;
-use roundtable_core::state_machine::collection::Action;
-use roundtable_core::state_machine::{Edits, MAX_DEADLINE, Operation, Reply, joined, strings};
+use roundtable_net::future::boxed;
+use roundtable_state_machine::collection::Action;
+use roundtable_state_machine::{Edits, MAX_DEADLINE, Operation, Reply, joined, strings};
 use tracing::warn;
 
 /// Pause before a list that has refused an element is asked again.

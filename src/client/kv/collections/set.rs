@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::KeyHandle;
 use crate::handle::KeyError;
 use crate::kv::values::owned;
-use roundtable_core::state_machine::collection::{Action, Span};
+use roundtable_state_machine::collection::{Action, Span};
 
 /// Members, each once, from [`Client::set`](crate::Client::set). [`Database`](super::Database) describes errors and
 /// cancellation.

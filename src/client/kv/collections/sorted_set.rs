@@ -6,8 +6,8 @@ use super::{KeyHandle, ranks};
 use crate::handle::{KeyError, KeyErrorKind};
 use crate::kv::values::scored;
 use crate::routing::call::unexpected;
-use roundtable_core::state_machine::collection::{Action, Score, Span, When};
-use roundtable_core::state_machine::strings;
+use roundtable_state_machine::collection::{Action, Score, Span, When};
+use roundtable_state_machine::strings;
 
 /// Members in the order of their scores, from [`Client::sorted_set`](crate::Client::sorted_set).
 /// [`Database`](super::Database) describes errors and cancellation.

@@ -11,11 +11,11 @@ use tokio::time::timeout;
 use super::KeyHandle;
 use crate::handle::{Error, KeyError};
 use crate::transactions::{Basis, Draft, Engine, TransactionError};
-use roundtable_core::state_machine::Condition;
-use roundtable_core::state_machine::collection::{Action, Span};
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Edits, Key, Want, Watch, joined, strings};
 use roundtable_core::time::Clock;
+use roundtable_state_machine::Condition;
+use roundtable_state_machine::collection::{Action, Span};
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{Edits, Key, Want, Watch, joined, strings};
 
 /// A pop or a move of a [`List`](super::List). Await it for the element; `None`: the list is empty.
 ///

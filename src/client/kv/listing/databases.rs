@@ -9,8 +9,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::try_join_all;
-use roundtable_core::state_machine::{Answer, Database, Entry, Key, Query};
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{Answer, Database, Entry, Key, Query};
 
 /// Reads that are in flight at the same time.
 const CONCURRENT_READS: usize = 64;

@@ -31,10 +31,10 @@ use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::{self, PartitionRef};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::{BatchLimits, BatchWindow};
-use roundtable_core::state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
+use roundtable_wire::overload::{BatchLimits, BatchWindow};
 
 /// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
 /// prefixes have no more.

@@ -15,9 +15,9 @@ use super::{ListBudget, Lister, Rest, Room, bytes_of};
 use crate::handle::{Client, Error};
 use crate::kv::Entries;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::try_join_all;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Entry, PageSize, Query};
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{Entry, PageSize, Query};
 
 /// What a partition may send in the first round if its share is less than one key. A small key then saves a round.
 const SMALL_PAGE_BYTES: usize = 512;

@@ -18,12 +18,12 @@ use crate::kv::watch::linearizable;
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::try_join_all;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{
+use roundtable_core::sync::lock;
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{
     Activity, Answer, Bookmark, ChangesPage, ChangesQuery, Database, PrefixLease, Query, Selection,
 };
-use roundtable_core::sync::lock;
 
 /// Partitions that are asked at the same time.
 pub(super) const CONCURRENT_PARTITIONS: usize = 64;

@@ -38,9 +38,9 @@ use super::listing::ListBudget;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome};
 use attempt::{Attempt, Stop};
-use roundtable_core::future::boxed;
-use roundtable_core::state_machine::{Database, Entry, PageSize};
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_net::future::boxed;
+use roundtable_state_machine::{Database, Entry, PageSize};
 
 /// The most bytes of keys and values that [`Client::scan_atomic`] returns.
 pub const MAX_ATOMIC_SCAN_BYTES: usize = 64 * 1024 * 1024;
@@ -156,7 +156,7 @@ impl<R: Rpc> Client<R> {
     /// were listed. That is likely on a busy prefix while a node still runs version 0.1.10, which holds no writer back.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// for (key, entry) in client.scan_atomic("db/").await? {
     ///     println!("{} = {}", key.escape_ascii(), entry.value.escape_ascii());
     /// }

@@ -23,9 +23,9 @@ use crate::kv::watch::linearizable;
 use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::future::try_join_all;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Answer, Database, Position, Query, Watch};
+use roundtable_net::future::try_join_all;
+use roundtable_state_machine::{Answer, Database, Position, Query, Watch};
 
 /// A leader says that nothing has changed when a wait ends, so a check asks for this one first, which is sent as 0 ms.
 const SHORTEST_WAIT: Duration = Duration::from_micros(500);

@@ -10,7 +10,7 @@ use std::mem::take;
 use super::ScanFailure;
 use crate::handle::Error;
 use crate::routing::map::PartitionRef;
-use roundtable_core::state_machine::{Entry, Key, PageSize, Selection};
+use roundtable_state_machine::{Entry, Key, PageSize, Selection};
 
 /// A block ends with the item that takes it over this many bytes.
 const BLOCK_BYTES: usize = 64 * 1024;
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
     use crate::handle::testing::Net;
     use roundtable_core::id::Version;
-    use roundtable_core::state_machine::{Database, Kind};
+    use roundtable_state_machine::{Database, Kind};
 
     #[tokio::test(start_paused = true)]
     async fn the_merge_has_the_latest_state_of_each_key() {

@@ -22,10 +22,10 @@ use super::moment::ScanError;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::{AnyEntry, Score, id_text, split_id};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::strings;
-use roundtable_core::wire::Rpc;
+use roundtable_net::Rpc;
+use roundtable_state_machine::collection::{AnyEntry, Score, id_text, split_id};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::strings;
 
 impl<R: Rpc> Client<R> {
     /// The keys as values of your type. They are stored as JSON, which the shell and other languages can read and write.
@@ -35,7 +35,7 @@ impl<R: Rpc> Client<R> {
     /// [`Attempt::json`](crate::Attempt::json).
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// let ports = client.json::<Vec<u16>>();
     /// ports.put("config/ports", &vec![80, 443]).await?;
     /// assert_eq!(ports.get("config/ports").await?, Some(vec![80, 443]));
@@ -117,7 +117,7 @@ impl<T: 'static> Values<T> {
     /// As [`Client::scan_atomic`]: all keys with a prefix as they were at one moment, or none.
     ///
     /// ```no_run
-    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
     /// for (key, limit) in client.json::<u32>().scan_atomic("limits/").await? {
     ///     println!("{} = {limit}", key.escape_ascii());
     /// }

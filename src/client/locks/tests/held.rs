@@ -6,8 +6,9 @@ use crate::handle::Error;
 use crate::handle::testing::{MS, Net};
 use crate::transactions::TransactionError;
 use roundtable_core::id::SwarmId;
-use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::Condition;
+use roundtable_core::mutation::Mutation;
+use roundtable_net::testing::finds_in_time;
+use roundtable_state_machine::Condition;
 
 /// Keys with the lock's tag, and in other partitions.
 const PAIRS: [[&str; 2]; 3] = [["{l}a", "{l}b"], ["{l}c", "d"], ["e", "f"]];

@@ -4,7 +4,7 @@ use super::wait::WaitState;
 use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{Answer, Entry, Operation, Query, Reply};
+use roundtable_state_machine::{Answer, Entry, Operation, Query, Reply};
 
 /// The operation that a call runs.
 pub(crate) enum Action {

@@ -29,11 +29,11 @@ use crate::routing::retries::Retries;
 use crate::routing::send_windows::{SendPermit, SendWindows};
 use crate::routing::session::Session;
 use roundtable_core::congestion::allowance;
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::{ATTEMPT_TIMEOUT, Demand};
-use roundtable_core::state_machine::{MAX_DEADLINE, Query};
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::{MAX_DEADLINE, Query};
+use roundtable_wire::overload::{ATTEMPT_TIMEOUT, Demand};
 
 /// The highest cost of a direct write, in bytes.
 const MAX_DIRECT_COST: usize = 4 * 1024;

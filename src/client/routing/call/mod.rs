@@ -41,10 +41,11 @@ use admission::Lane;
 pub(crate) use admission::Lanes;
 use outage::Outage;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::overload::ATTEMPT_TIMEOUT;
-use roundtable_core::state_machine::{MAX_DEADLINE, Operation, Reply};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Request, Response, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_state_machine::{MAX_DEADLINE, Operation, Reply};
+use roundtable_wire::overload::ATTEMPT_TIMEOUT;
+use roundtable_wire::{Request, Response, RpcError};
 pub(crate) use wait::Wait;
 
 /// The most attempts in one round, without a backoff in between.
@@ -407,8 +408,8 @@ impl Client {
     pub async fn wait_at(
         &self,
         partition: PartitionRef,
-        watch: roundtable_core::state_machine::Watch,
-    ) -> Result<Option<roundtable_core::state_machine::Answer>, Error> {
+        watch: roundtable_state_machine::Watch,
+    ) -> Result<Option<roundtable_state_machine::Answer>, Error> {
         Ok(Wait::at(self, partition, watch).run().await?.answer().ok())
     }
 }

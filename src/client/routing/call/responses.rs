@@ -9,9 +9,10 @@ use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
-use roundtable_core::overload::ATTEMPT_TIMEOUT;
-use roundtable_core::state_machine::{MAX_DEADLINE, MAX_SESSIONS, Reply, Transacted};
-use roundtable_core::wire::{Refusal, Response, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_state_machine::{MAX_DEADLINE, MAX_SESSIONS, Reply, Transacted};
+use roundtable_wire::overload::ATTEMPT_TIMEOUT;
+use roundtable_wire::{Refusal, Response, RpcError};
 use tracing::warn;
 
 impl Call<'_> {

@@ -11,9 +11,9 @@ use crate::handle::{Client, Error};
 use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::ATTEMPT_TIMEOUT;
-use roundtable_core::state_machine::Watch;
-use roundtable_core::wire::{MAX_WAIT_MS, Request};
+use roundtable_state_machine::Watch;
+use roundtable_wire::overload::ATTEMPT_TIMEOUT;
+use roundtable_wire::{MAX_WAIT_MS, Request};
 
 /// The usual length of a slice.
 const WAIT_SLICE: Duration = Duration::from_secs(5);

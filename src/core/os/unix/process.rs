@@ -1,30 +1,13 @@
-//! The signals that ask this process to end, and what the process uses.
+//! What this process uses, and which signals it ignores.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures::{Stream, stream};
 use rustix::time::{ClockId, clock_gettime};
-use tokio::signal::unix::{SignalKind, signal};
 
 /// Whether the command line has `service` and `--program` on this system.
 pub const HAS_SERVICE_AND_OFFERS: bool = true;
-
-/// Catches SIGINT and SIGTERM from now on.
-pub fn stop_signals() -> io::Result<impl Stream<Item = ()> + Unpin> {
-    let stream = |kind| signal(kind).map(|mut caught| stream::poll_fn(move |cx| caught.poll_recv(cx)));
-    Ok(stream::select(stream(SignalKind::interrupt())?, stream(SignalKind::terminate())?))
-}
-
-/// Waits for SIGHUP; for ever, if the process ignores it.
-pub async fn hangup() -> io::Result<()> {
-    if is_ignored(SignalKind::hangup().as_raw_value()) {
-        return std::future::pending().await;
-    }
-    signal(SignalKind::hangup())?.recv().await;
-    Ok(())
-}
 
 /// Whether this process ignores the signal with this number. Asking the kernel directly would need unsafe code.
 pub fn is_ignored(number: i32) -> bool {

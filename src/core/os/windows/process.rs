@@ -1,40 +1,16 @@
-//! The events of the console that ask this process to end, and what the process uses.
+//! What this process uses.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::OnceLock;
 use std::time::Duration;
 
-use futures::{Stream, stream};
 use socket2::{Domain, Socket, Type};
-use tokio::signal::windows::{CtrlBreak, CtrlC, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
 use winsafe::{FILETIME, HPROCESS, HTHREAD};
 
 /// Whether the command line has `service` and `--program` on this system.
 pub const HAS_SERVICE_AND_OFFERS: bool = false;
 /// `WSAEACCES`: another user has the port, or the system has reserved it, as it does for Hyper-V.
 const PORT_FORBIDDEN: i32 = 10013;
-
-/// Catches Ctrl-C, Ctrl-Break and the system's shutdown from now on.
-pub fn stop_signals() -> io::Result<impl Stream<Item = ()> + Unpin> {
-    /// A key ends the process again once it has no listener, so these stay.
-    static CAUGHT: OnceLock<(CtrlC, CtrlBreak)> = OnceLock::new();
-    drop(CAUGHT.set((ctrl_c()?, ctrl_break()?)));
-    let mut interrupt = ctrl_c()?;
-    let mut stop = ctrl_break()?;
-    let mut shutdown = ctrl_shutdown()?;
-    let keys = stream::select(
-        stream::poll_fn(move |cx| interrupt.poll_recv(cx)),
-        stream::poll_fn(move |cx| stop.poll_recv(cx)),
-    );
-    Ok(stream::select(keys, stream::poll_fn(move |cx| shutdown.poll_recv(cx))))
-}
-
-/// Waits until the console is closed. Windows ends the process about 5 s later.
-pub async fn hangup() -> io::Result<()> {
-    ctrl_close()?.recv().await;
-    Ok(())
-}
 
 /// Whether a socket can't have a port because it is not free.
 pub fn is_port_taken(error: &io::Error) -> bool {

@@ -2,4 +2,5 @@
 
 pub(super) mod live_file;
 pub(super) mod runtime_dirs;
+pub(super) mod signals;
 pub(super) mod sockets;

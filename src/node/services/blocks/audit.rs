@@ -10,9 +10,10 @@ use super::Blocks;
 use roundtable_client::blocks::{Census, Evidence, datasets_led_by};
 use roundtable_client::{Client, DatasetError};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::gossip::SMALL_SWARM;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{DatasetTally, Listed, Rpc, View};
+use roundtable_core::member::SMALL_SWARM;
+use roundtable_net::Rpc;
+use roundtable_wire::{DatasetTally, Listed, View};
 
 /// Time between two looks for a change.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roundtable_core::id::DatasetId;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::MAX_GIVEN_UP;
+use roundtable_wire::MAX_GIVEN_UP;
 
 /// The last [`MAX_GIVEN_UP`] notices.
 #[derive(Debug)]

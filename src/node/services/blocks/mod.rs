@@ -24,8 +24,8 @@ pub(crate) use service::Blocks;
 use repair::Repair;
 use roundtable_client::Client;
 use roundtable_client::blocks::remove_abandoned;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
+use roundtable_net::future::boxed;
 
 /// Looks after a node's blocks until `stop`.
 pub(super) async fn tend(me: NodeId, client: Client, blocks: Arc<Blocks>, stop: CancellationToken) {

@@ -7,9 +7,9 @@ use tokio::task::JoinSet;
 
 use roundtable_client::Client;
 use roundtable_client::blocks::BlockTransfer;
-use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::BlockCopy;
+use roundtable_net::future::boxed;
+use roundtable_wire::BlockCopy;
 
 /// The most blocks that a node passes on at once. That is half of what it serves, so nodes can't all wait for each other.
 const MAX_PASSED: usize = 32;

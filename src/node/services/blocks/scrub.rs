@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Blocks;
-use roundtable_core::batch::dataset::BlockId;
-use roundtable_core::future::spawn_blocking;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::time::{Clock, Timestamp};
+use roundtable_net::future::spawn_blocking;
 
 /// Time between two blocks of at most 1 MiB: a node with 16 GiB of blocks takes four and a half hours.
 const BLOCK_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ impl Scrub {
 mod tests {
     use super::*;
     use roundtable_core::id::{DatasetId, SwarmId};
-    use roundtable_core::storage::{BlockLocation, BlockStore};
+    use roundtable_storage::{BlockLocation, BlockStore};
 
     const SWARM: SwarmId = SwarmId(7);
 

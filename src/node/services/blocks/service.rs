@@ -14,15 +14,15 @@ use tokio_util::task::TaskTracker;
 
 use super::given_up::GivenUp;
 use super::onward::Onward;
-use crate::protocol::{Handover, StoredBlocks, StrandedBlocks};
 use roundtable_client::blocks::{BLOCK_LIMIT, LAGGARD_GRACE};
-use roundtable_core::batch::dataset::BlockId;
-use roundtable_core::future::{boxed, spawn_blocking};
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
-use roundtable_core::storage::{BlockAccess, BlockError, BlockStore, SwarmBlocks};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
+use roundtable_net::future::{boxed, spawn_blocking};
+use roundtable_protocol::{Handover, StoredBlocks, StrandedBlocks};
+use roundtable_storage::{BlockAccess, BlockError, BlockStore, SwarmBlocks};
+use roundtable_wire::{
     BlockCopy, BlockCount, BlockRefusal, BlockRequest, BlockResponse, BlockState, CountBlocks, DatasetTally,
     MAX_ASKED_BLOCKS, NodeResponse, Refusal, Response,
 };
@@ -387,7 +387,7 @@ impl Blocks {
         if lock(&self.shared).handover.is_some() {
             return BlockResponse::Refused(BlockRefusal::Leaving);
         }
-        if name.is_empty() || name.len() > roundtable_core::state_machine::MAX_KEY_BYTES {
+        if name.is_empty() || name.len() > roundtable_state_machine::MAX_KEY_BYTES {
             return BlockResponse::Refused(BlockRefusal::Limit);
         }
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);

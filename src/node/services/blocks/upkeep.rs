@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Blocks;
-use roundtable_core::future::spawn_blocking;
-use roundtable_core::storage::BlockAccess;
+use roundtable_net::future::spawn_blocking;
+use roundtable_storage::BlockAccess;
 use tracing::warn;
 
 /// Time between two looks at the directory. If it is open and has no blocks, the longer one applies.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roundtable_client::channels::rules::{channel_of, length};
-use roundtable_core::wire::{ChannelMessage, MAX_RECEIVED, MAX_TOPICS, Topic};
+use roundtable_wire::{ChannelMessage, MAX_RECEIVED, MAX_TOPICS, Topic};
 
 /// A message weighs at least this much in a mailbox, which limits their number too.
 const MIN_WEIGHT: usize = 1024;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roundtable_client::channels::rules::MAX_TOPIC_BYTES;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::Topic;
+use roundtable_wire::Topic;
 
 /// Memory of a mailbox's topic beside its name.
 const OVERHEAD_BYTES: usize = 256;

@@ -18,10 +18,10 @@ use roundtable_client::channels::MAX_MESSAGE_BYTES;
 use roundtable_client::channels::rules::{
     FAREWELL, MAILBOX_TTL, MAX_MAILBOXES, candidates, channel_of, check, length,
 };
-use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{
+use roundtable_net::future::boxed;
+use roundtable_wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MAX_TOPICS, MAX_WAIT_MS, MailboxFetch, Refusal,
     Response, Topic,
 };

@@ -20,7 +20,7 @@ use roundtable_client::invite::{Code, MAX_INVITATIONS, MAX_NUMBER};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{InvitationState, InvitationView, InviteRequest};
+use roundtable_wire::{InvitationState, InvitationView, InviteRequest};
 
 /// How long an invitation is good.
 const LIFETIME: Duration = Duration::from_secs(10 * 60);

@@ -12,12 +12,12 @@ use tokio_util::task::TaskTracker;
 use super::invitations::{Host, Invitations, NotKept};
 use roundtable_client::invite::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
 use roundtable_core::codec::{decode, encode};
-use roundtable_core::future::boxed;
 use roundtable_core::id::SwarmId;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{InvitationState, InvitationView, InviteRequest, MAX_WAIT_MS, Refusal, Response};
+use roundtable_net::future::boxed;
 use roundtable_net::{GuestStream, Guests};
+use roundtable_wire::{InvitationState, InvitationView, InviteRequest, MAX_WAIT_MS, Refusal, Response};
 
 /// How long a guest may take.
 const GUEST_LIMIT: Duration = Duration::from_secs(10);

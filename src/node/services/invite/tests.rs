@@ -10,10 +10,10 @@ use super::*;
 use roundtable_client::invite::{Admission, Code, RedeemError, redeem};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::wire::{InvitationState, InvitationView, InviteRequest, Response};
 use roundtable_net::{
     GuestStream, Guests, Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Unhandled, visit,
 };
+use roundtable_wire::{InvitationState, InvitationView, InviteRequest, Response};
 
 /// Only a failing test waits that long.
 const LIMIT: Duration = Duration::from_secs(60);

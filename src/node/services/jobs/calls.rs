@@ -7,17 +7,17 @@ use bytes::Bytes;
 
 use super::programs::Execution;
 use roundtable_client::jobs::CALLS_PER_TASK;
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Groups, Instance, MAX_ERROR_BYTES, Pairs, ProgramError, Records, TaskError,
 };
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{MAX_TASK_FAILURES, WorkError};
+use roundtable_wire::{MAX_TASK_FAILURES, WorkError};
 
 /// Most bytes of the failed records of one task, with their errors. They are a part of its response.
 const MAX_TASK_FAILED_BYTES: usize = 3 * 1024 * 1024;
 
 const _: () =
-    assert!(MAX_TASK_FAILED_BYTES > roundtable_core::batch::dataset::MAX_RECORD_BYTES + 2 * MAX_ERROR_BYTES);
+    assert!(MAX_TASK_FAILED_BYTES > roundtable_core::dataset::MAX_RECORD_BYTES + 2 * MAX_ERROR_BYTES);
 
 /// The records that have failed in a task.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use roundtable_core::id::JobId;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{JobMetrics, WorkRequest};
+use roundtable_wire::{JobMetrics, WorkRequest};
 
 /// Jobs that are counted at once. Further ones run uncounted.
 const MAX_COUNTED: usize = 64;
@@ -69,8 +69,8 @@ impl TaskCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::batch::compute::Limits;
-    use roundtable_core::wire::{Destination, ProgramCall, ProgramRef};
+    use roundtable_compute::programs::Limits;
+    use roundtable_wire::{Destination, ProgramCall, ProgramRef};
 
     fn task(job: u128) -> WorkRequest {
         let program = ProgramRef::Named { name: "word-count".to_owned(), version: None };
@@ -80,7 +80,7 @@ mod tests {
             range: 0,
             call: ProgramCall { program, arguments: Vec::new(), limits },
             runs: Vec::new(),
-            format: roundtable_core::batch::dataset::Format::Lines,
+            format: roundtable_core::dataset::Format::Lines,
             destination: Destination::Answer,
         }
     }

@@ -1,6 +1,6 @@
 //! Maps a part of the input with a program, into a run.
 //!
-//! [`compute`](roundtable_core::batch::compute) contains the pure part. The program runs in a thread for computing, once a processor is
+//! [`compute`](roundtable_compute::programs) contains the pure part. The program runs in a thread for computing, once a processor is
 //! free. Between batches that thread checks whether the caller still waits for the result.
 
 use std::fs::File;
@@ -16,15 +16,15 @@ use super::runs::{Reserved, RunFile, Runs, WRITE_BYTES};
 use super::{Service, memory};
 use roundtable_client::Error;
 use roundtable_client::report::json::{MAX_READABLE_TIMES, readable};
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Instance, MapTask, Mapped, Partitioning, ProgramError, Ranges, Spills, TABLE_BYTES, TaskError,
 };
-use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES};
+use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, PartitionId, SwarmId};
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::{MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::{MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
+use roundtable_wire::{
     Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, ProgramRef, Site, Slice, WorkError,
     WorkResponse,
 };

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use roundtable_client::jobs::shuffle::Fetching;
-use roundtable_core::batch::compute::{MAX_GROUP_BYTES, TABLE_BYTES};
-use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
-use roundtable_core::wire::{InputRef, RunRef};
+use roundtable_compute::programs::{MAX_GROUP_BYTES, TABLE_BYTES};
+use roundtable_core::dataset::MAX_BLOCK_BYTES;
+use roundtable_wire::{InputRef, RunRef};
 
 /// The unit of the semaphore.
 const UNIT_BYTES: u64 = 1024;
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_least_is_enough_for_every_ordinary_task() {
-        use roundtable_core::batch::dataset::{BlockId, BlockInfo};
+        use roundtable_core::dataset::{BlockId, BlockInfo};
         use roundtable_core::id::{DatasetId, NodeId};
         // As many blocks and records as one sort task has: 16 MiB, and 64 MiB beside them at 40 bytes per record.
         let block = |number| InputRef {

@@ -5,7 +5,7 @@ use super::{Service, memory, output};
 use roundtable_client::jobs::merge::{Summed, merge};
 use roundtable_client::jobs::shuffle::{Fetching, Filler};
 use roundtable_core::id::{DatasetId, JobId, SwarmId};
-use roundtable_core::wire::{MAX_RANGES, MAX_RUNS, RANGE_BLOCKS, RunRef, WorkError, WorkResponse};
+use roundtable_wire::{MAX_RANGES, MAX_RUNS, RANGE_BLOCKS, RunRef, WorkError, WorkResponse};
 
 /// A range to merge.
 #[derive(Debug)]

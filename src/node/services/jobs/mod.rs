@@ -43,9 +43,9 @@ use reduce::ReduceRange;
 use roundtable_client::blocks::BlockTransfer;
 use roundtable_client::jobs::MAX_SLOTS;
 use roundtable_client::{Client, DatasetError};
-use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
-use roundtable_core::wire::{
+use roundtable_net::future::{boxed, spawn_blocking};
+use roundtable_wire::{
     Capacity, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest, WorkResponse,
 };
 use runs::{Opened, RequestedPart, RunFile, Runs};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Service;
-use roundtable_core::batch::compute::Executable;
-use roundtable_core::wire::WorkError;
+use roundtable_compute::programs::Executable;
+use roundtable_wire::WorkError;
 
 #[derive(Debug)]
 pub(super) struct UploadedPrograms;

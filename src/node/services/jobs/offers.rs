@@ -13,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Service;
 use roundtable_client::jobs::MAX_COMMAND_TIME_MS;
-use roundtable_core::batch::compute::ProgramError;
-use roundtable_core::future::{Boxed, boxed, spawn_blocking};
-use roundtable_core::wire::{
+use roundtable_compute::programs::ProgramError;
+use roundtable_net::future::{Boxed, boxed, spawn_blocking};
+use roundtable_wire::{
     Callers, CommandCall, CommandEnd, MAX_LISTED_OFFERS, OfferedCommand, Site, WorkError, WorkResponse,
 };
 

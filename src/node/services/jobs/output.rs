@@ -8,10 +8,10 @@ use tokio::task::JoinSet;
 use super::Service;
 use roundtable_client::DatasetError;
 use roundtable_client::blocks::BlockTransfer;
-use roundtable_core::batch::dataset::{Block, BlockId, BlockInfo};
-use roundtable_core::future::boxed;
+use roundtable_core::dataset::{Block, BlockId, BlockInfo};
 use roundtable_core::id::DatasetId;
-use roundtable_core::wire::{RANGE_BLOCKS, WorkError};
+use roundtable_net::future::boxed;
+use roundtable_wire::{RANGE_BLOCKS, WorkError};
 
 /// Blocks being sent to their replicas in parallel.
 const MAX_UNDER_WAY: usize = 3;

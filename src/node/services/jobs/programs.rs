@@ -10,13 +10,13 @@ use super::offers::Offers;
 use super::uploaded::UploadedPrograms;
 use roundtable_client::ProgramsError;
 use roundtable_client::internal::Clock;
-use roundtable_core::batch::compute::{
+use roundtable_compute::programs::{
     Executable, Instance, Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, Program, ProgramError, ProgramName,
     Shape, TaskError, ready,
 };
-use roundtable_core::storage::is_full;
+use roundtable_core::data_dir::is_full;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{ProgramCall, ProgramRef, Site, WorkError};
+use roundtable_wire::{ProgramCall, ProgramRef, Site, WorkError};
 
 /// Programs by name and version, built-in or registered by the embedding process; and WebAssembly programs by their
 /// hash; and commands.

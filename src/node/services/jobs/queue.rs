@@ -6,7 +6,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::counts::TaskCounts;
 use roundtable_core::id::SwarmId;
-use roundtable_core::wire::{JobMetrics, Refusal, Response, WorkRequest};
+use roundtable_wire::{JobMetrics, Refusal, Response, WorkRequest};
 
 /// Most requests that wait for the worker.
 const MAX_WAITING: usize = 256;

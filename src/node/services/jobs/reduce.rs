@@ -5,11 +5,11 @@ use bytes::Bytes;
 use super::programs::{Execution, failed};
 use super::{Service, memory, output};
 use roundtable_client::jobs::shuffle::{Fetching, Filler};
-use roundtable_core::batch::compute::{ProgramError, TaskError, reduce};
-use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES};
-use roundtable_core::batch::sort::Fingerprint;
+use roundtable_compute::programs::{ProgramError, TaskError, reduce};
+use roundtable_compute::sort::Fingerprint;
+use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, SwarmId};
-use roundtable_core::wire::{
+use roundtable_wire::{
     Destination, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, RunRef, Site, WorkError,
     WorkResponse,
 };

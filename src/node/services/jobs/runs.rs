@@ -15,13 +15,14 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::{Launcher, Offer};
-use roundtable_core::batch::sort::{Run, RunPart};
-use roundtable_core::future::spawn_blocking;
+use roundtable_compute::sort::{Run, RunPart};
+use roundtable_core::data_dir::is_full;
 use roundtable_core::id::JobId;
-use roundtable_core::storage::{BlockStore, is_full};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MAX_RUNS, WorkError};
+use roundtable_net::future::spawn_blocking;
+use roundtable_storage::BlockStore;
+use roundtable_wire::{MAX_RUNS, WorkError};
 
 /// Most jobs that a node stores runs for.
 const MAX_JOBS: usize = 64;

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Service, memory};
-use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES};
-use roundtable_core::batch::sort::{InputBlock, Order, Run, Splitter, sample, sort_into_run, sort_records};
-use roundtable_core::batch::table::{Keying, Tally};
+use roundtable_compute::sort::{InputBlock, Order, Run, Splitter, sample, sort_into_run, sort_records};
+use roundtable_compute::table::{Keying, Tally};
+use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::JobId;
-use roundtable_core::wire::{
-    InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, MAX_TASK_BLOCKS, WorkError, WorkResponse,
-};
+use roundtable_wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, MAX_TASK_BLOCKS, WorkError, WorkResponse};
 
 /// Most bytes that a run adds to each record.
 const RECORD_OVERHEAD_BYTES: u64 = 12;

@@ -15,10 +15,11 @@ use crate::services::blocks::tests::{read, write};
 use crate::services::testing::Members;
 use roundtable_client::internal::testing::{client_over, node};
 use roundtable_client::{Client, MIN_JOB_MEMORY, SortError, SortSummary};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::sort::Order;
+use roundtable_compute::sort::Order;
+use roundtable_core::dataset::Format;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Request, Response, Rpc, RpcError, WorkError, WorkResponse};
+use roundtable_net::Rpc;
+use roundtable_wire::{Request, Response, RpcError, WorkError, WorkResponse};
 
 /// [`Members`] with workers.
 #[derive(Clone)]

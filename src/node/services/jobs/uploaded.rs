@@ -8,10 +8,10 @@ use tokio::sync::{OnceCell, Semaphore};
 use super::Service;
 use roundtable_client::wasm::{CompiledProgram, Runtime};
 use roundtable_client::{DatasetError, UploadError};
-use roundtable_core::batch::compute::{Executable, ProgramError};
+use roundtable_compute::programs::{Executable, ProgramError};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Site, WorkError};
+use roundtable_wire::{Site, WorkError};
 
 /// Most compiled programs in the cache.
 const MAX_KEPT: usize = 64;

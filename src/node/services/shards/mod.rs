@@ -18,13 +18,13 @@ use roundtable_client::internal::MAX_SHARD_BODY_BYTES;
 use roundtable_client::internal::shard_rules::{
     BATCH_BYTES, CALL_BYTES, MAX_OPEN_CALLS, member_of, millis, take_room,
 };
-use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{MAX_DEADLINE, MAX_KEY_BYTES};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    CallResult, MAX_SHARD_CALLS, MAX_WAIT_MS, NodeEnd, Refusal, Response, ShardCall, ShardMessage,
-    ShardResponse,
+use roundtable_net::NodeEnd;
+use roundtable_net::future::{Boxed, boxed};
+use roundtable_state_machine::{MAX_DEADLINE, MAX_KEY_BYTES};
+use roundtable_wire::{
+    CallResult, MAX_SHARD_CALLS, MAX_WAIT_MS, Refusal, Response, ShardCall, ShardMessage, ShardResponse,
 };
 
 /// The most members, of all pools, that fetch their requests at one node.
@@ -47,7 +47,7 @@ type Address = (Bytes, u128);
 
 /// The queues of a node.
 #[derive(Debug)]
-pub(crate) struct ShardQueues {
+pub struct ShardQueues {
     queues: Mutex<BTreeMap<Address, Arc<Mutex<Queue>>>>,
     room: Arc<Semaphore>,
     /// The queues bound the number of these tasks, and how long each waits.
@@ -120,7 +120,7 @@ impl ShardQueues {
 
     /// Takes or refuses a request at once, and returns the wait for its response. `is_gone` tells whether the link with the
     /// sender has ended.
-    pub(crate) fn ask<'a>(
+    pub fn ask<'a>(
         &self,
         pool: &Bytes,
         message: ShardMessage,
@@ -163,7 +163,7 @@ impl ShardQueues {
 
     /// Prepares the end of the node, so that it fails no request. The members within it hand their shards over. The others
     /// move their queues to other nodes, and answer what they have fetched here.
-    pub(crate) fn drain(&self) -> Boxed<'_, ()> {
+    pub fn drain(&self) -> Boxed<'_, ()> {
         let drain = || async {
             // Members have limits of their own, but an application may no longer poll one.
             drop(timeout(MAX_DEADLINE, self.node_end.begin()).await);

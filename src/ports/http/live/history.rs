@@ -8,7 +8,7 @@ use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, RequestOutcome, SwarmView};
+use roundtable_wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, RequestOutcome, SwarmView};
 
 /// Events that are kept.
 const MAX_EVENTS: usize = 100;
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
     use crate::http::metrics::example;
     use roundtable_client::report::testing::{member, node, view};
-    use roundtable_core::gossip::MemberState;
+    use roundtable_core::member::MemberState;
 
     #[test]
     fn events_tell_who_came_and_went_since_the_first_look() {

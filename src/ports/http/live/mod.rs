@@ -27,11 +27,12 @@ use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::{learn_from, named_view};
 use roundtable_client::report::view::name;
 use roundtable_client::{Client, Error};
-use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::time::Clock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{CountCacheHits, Listed, Metrics, NodeMetrics, Rpc as _, SwarmView};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::join_all;
+use roundtable_wire::{CountCacheHits, Listed, Metrics, NodeMetrics, SwarmView};
 use snapshot::{Contents, snapshot};
 
 const PAGE: &str = include_str!("page.html");

@@ -16,7 +16,7 @@ use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
 /// What the page shows beside view and metrics; `None`: not known at the moment.
 #[derive(Debug, Default)]
@@ -264,8 +264,8 @@ mod tests {
     use crate::http::metrics::example;
     use roundtable_client::health::differences::Differences;
     use roundtable_client::report::testing::{node, replica, status, view};
-    use roundtable_core::gossip::MemberState;
-    use roundtable_core::wire::StorageStatus;
+    use roundtable_core::member::MemberState;
+    use roundtable_wire::StorageStatus;
 
     /// Three members with one partition on each of them.
     fn swarm() -> (SwarmView, Vec<NodeMetrics>) {

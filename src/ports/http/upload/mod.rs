@@ -21,7 +21,7 @@ use super::response::Problem;
 use super::socket::ClientEnd;
 use budget::Room;
 pub(super) use budget::UploadBudget;
-use roundtable_core::state_machine::MAX_VALUE_BYTES;
+use roundtable_state_machine::MAX_VALUE_BYTES;
 pub(super) use wrapping::check_plain;
 
 /// Time in which a client must send the body of a request, without its waits for room.

@@ -8,8 +8,8 @@ use crate::redis::reply::Reply;
 use crate::redis::server::{SWITCH_MASTER, Subscriber};
 use crate::redis::session::Session;
 use roundtable_client::channels::MAX_MESSAGE_BYTES;
-use roundtable_core::state_machine::MAX_KEY_BYTES;
-use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
+use roundtable_state_machine::MAX_KEY_BYTES;
+use roundtable_wire::{ChannelMessage, Topic, TopicKind};
 
 pub(super) const COMMANDS: &[Command] = &[
     server("publish", 3, publish),

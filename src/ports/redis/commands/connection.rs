@@ -8,8 +8,8 @@ use crate::redis::reply::{Protocol, Reply};
 use crate::redis::server::ClientInfo;
 use crate::redis::session::Session;
 use roundtable_client::internal::Bearer;
-use roundtable_core::state_machine::integer;
 use roundtable_core::sync::lock;
+use roundtable_state_machine::integer;
 
 pub(super) const COMMANDS: &[Command] = &[
     server("ping", -1, ping),

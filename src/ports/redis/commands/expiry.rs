@@ -3,8 +3,8 @@
 use super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, read, shown, write};
 use crate::redis::plan::{Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::integer;
-use roundtable_core::state_machine::logged::Change;
+use roundtable_state_machine::integer;
+use roundtable_state_machine::logged::Change;
 
 pub(super) const COMMANDS: &[Command] = &[
     write("expire", -3, ONE_KEY, expire),

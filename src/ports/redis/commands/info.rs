@@ -9,8 +9,8 @@ use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use roundtable_core::os;
-use roundtable_core::wire::TopicKind;
 use roundtable_net::ClientPort;
+use roundtable_wire::TopicKind;
 
 pub(super) fn info(session: &mut Session, arguments: Arguments) -> Planned {
     let wanted = arguments.words.as_slice();

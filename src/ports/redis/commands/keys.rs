@@ -10,7 +10,7 @@ use crate::redis::plan::{Plan, ServerCommand, Slot, Update};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use roundtable_core::access::AUDIT;
-use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_state_machine::logged::{Change, Kind};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL_KEYS, delete),

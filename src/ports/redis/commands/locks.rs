@@ -18,7 +18,7 @@ use crate::redis::session::Session;
 use roundtable_client::DEFAULT_LEASE;
 use roundtable_client::internal::{ClaimTerms, LockGrant, claim_of};
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::{Claim, LockMode, integer};
+use roundtable_state_machine::{Claim, LockMode, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.lock", -3, take)),

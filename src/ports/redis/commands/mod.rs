@@ -30,7 +30,7 @@ use super::reply::Reply;
 use super::session::Session;
 use roundtable_client::channels::glob::MAX_PATTERN_BYTES;
 use roundtable_core::access::Need;
-use roundtable_core::state_machine::{Database, Key, LimitError, MAX_STAGED_KEYS, MAX_VALUE_BYTES, integer};
+use roundtable_state_machine::{Database, Key, LimitError, MAX_STAGED_KEYS, MAX_VALUE_BYTES, integer};
 pub(super) use transactions::plan_more;
 
 /// All commands, by purpose.

@@ -4,9 +4,9 @@ use super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, write};
 use crate::redis::failure::answer_to;
 use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::Fault;
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Key, integer};
+use roundtable_state_machine::collection::Fault;
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.key(), 1))),

@@ -10,7 +10,7 @@ use crate::redis::reply::Reply;
 use crate::redis::scripts::{IS_BUILT_IN, Invocation, ScriptCommand, ScriptHash, no_script};
 use crate::redis::server::ServerState;
 use crate::redis::session::Session;
-use roundtable_core::state_machine::Database;
+use roundtable_state_machine::Database;
 
 pub(super) const COMMANDS: &[Command] = &[
     server("eval", -3, eval),

@@ -8,7 +8,7 @@ use crate::redis::reply::Reply;
 use crate::redis::server::Selection;
 use crate::redis::session::Session;
 use roundtable_client::channels::glob;
-use roundtable_core::state_machine::{Database, MAX_VALUE_BYTES};
+use roundtable_state_machine::{Database, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
     server("info", -1, super::info::info),

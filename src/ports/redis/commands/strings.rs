@@ -6,8 +6,8 @@ use super::expiry::{Life, life};
 use super::{ALL_KEYS, Arguments, Command, ONE_KEY, Planned, read, write};
 use crate::redis::plan::{Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Key, MAX_VALUE_BYTES};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Key, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE_KEY, get),

@@ -6,8 +6,8 @@ use crate::redis::plan::Slot;
 use crate::redis::tests::{answers, converse, session};
 use roundtable_client::internal::testing::Net;
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::logged::{Change, Kind};
 
 #[tokio::test(start_paused = true)]
 async fn strings() {
@@ -241,7 +241,7 @@ async fn an_answer_may_repeat_fields_but_not_without_end() {
 // With the real clock, because it does not wait for the threads on which much work is done.
 #[tokio::test]
 async fn only_answers_count_however_long_the_hash_is() {
-    let client = Net::new().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
     let long = "x".repeat(50_000);
     let fields = (0..12).map(|field| format!("hset h f{field} {long}\n")).collect::<Vec<_>>().concat();
     let said = answers(&client, None, fields.as_bytes()).await;

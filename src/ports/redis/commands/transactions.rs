@@ -8,7 +8,7 @@ use crate::redis::budget::no_memory;
 use crate::redis::plan::{Plan, RedisTransaction, Watched};
 use crate::redis::reply::Reply;
 use crate::redis::session::{Planning, Queue, Session};
-use roundtable_core::state_machine::{Key, MAX_STAGED_BYTES, MAX_TRANSACTION_KEYS};
+use roundtable_state_machine::{Key, MAX_STAGED_BYTES, MAX_TRANSACTION_KEYS};
 
 pub(super) const COMMANDS: &[Command] = &[
     at_once(server("multi", 1, multi)),

@@ -16,9 +16,9 @@ use crate::redis::plan::{CommandOutput, MAX_RANGE_BYTES, RedisTransaction, Remot
 use crate::redis::server::PublishPermit;
 use roundtable_client::internal::{Basis, Draft, Engine};
 use roundtable_client::{Error, TransactionError};
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::time::{Clock, Timestamp};
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 
 /// Most reruns in one attempt of a script that has read a key after it called `TIME`. Each run may name other keys.
 const MAX_LATE_RUNS: usize = 3;
@@ -263,7 +263,7 @@ async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
     use crate::redis::tests::{merged, session};
     use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
     use roundtable_core::id::SwarmId;
-    use roundtable_core::wire::Refusal;
+    use roundtable_wire::Refusal;
 
     let net = Net::of(SwarmId(7), 1);
     let (client, other) = (net.client().with_deadline(1000 * MS), net.client_drawing(2));
@@ -308,7 +308,7 @@ mod tests {
     use super::*;
     use crate::redis::tests::{merged, session};
     use roundtable_client::internal::testing::Net;
-    use roundtable_core::state_machine::MAX_DEADLINE;
+    use roundtable_state_machine::MAX_DEADLINE;
 
     #[tokio::test]
     async fn only_merged_scripts_give_up_at_half_time() {

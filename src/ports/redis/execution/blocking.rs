@@ -21,10 +21,10 @@ use crate::redis::failure::refusal;
 use crate::redis::plan::{Awaited, BlockedOn, Plan, Slot, Update};
 use crate::redis::reply::Reply;
 use roundtable_client::{Client, Error};
-use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
-use roundtable_core::state_machine::collection::{Action, Head};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Edits, Key, MAX_DEADLINE, Want, strings};
+use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
+use roundtable_state_machine::collection::{Action, Head};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Edits, Key, MAX_DEADLINE, Want, strings};
 
 /// About the memory of waiting at one key.
 const WAIT_BYTES: usize = 2048;

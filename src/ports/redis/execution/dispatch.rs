@@ -14,11 +14,9 @@ use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Single, Slot, Up
 use crate::redis::reply::Reply;
 use roundtable_client::internal::ClaimTerms;
 use roundtable_client::{Client, Error};
-use roundtable_core::state_machine::collection::{Action, AnyEntry, Fault};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{
-    self, Abort, Condition, Edits, Key, LimitError, MAX_TRANSACTION_KEYS, Transacted,
-};
+use roundtable_state_machine::collection::{Action, AnyEntry, Fault};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Abort, Condition, Edits, Key, LimitError, MAX_TRANSACTION_KEYS, Transacted};
 
 /// A command that pops several elements needs this much free memory: afterwards it cannot be refused.
 const POP_BYTES: usize = 1024 * 1024;
@@ -229,8 +227,8 @@ impl PipelineStore<'_> {
 
 /// Converts the partition's reply to a command's `shortcut` into the Redis reply. `None`: the command must read the key
 /// and run its function to find the reply.
-fn answer_of(reply: &state_machine::Reply) -> Option<Reply> {
-    use state_machine::Reply as Applied;
+fn answer_of(reply: &roundtable_state_machine::Reply) -> Option<Reply> {
+    use roundtable_state_machine::Reply as Applied;
     match reply {
         Applied::Incremented { value, .. } => Some(Reply::Integer(*value)),
         Applied::Deleted { existed } => Some(Reply::Integer(i64::from(*existed))),

@@ -7,7 +7,7 @@ use super::store::PipelineStore;
 use crate::redis::plan::{CommandOutput, OnHead, RedisTransaction, Update};
 use crate::redis::reply::Reply;
 use roundtable_client::Error;
-use roundtable_core::state_machine::{Answer, Edits, Key, Query, Stamp};
+use roundtable_state_machine::{Answer, Edits, Key, Query, Stamp};
 
 /// How often the stamps of several keys may differ from those before, until the keys are read in a transaction.
 const MAX_CHANGES: usize = 2;

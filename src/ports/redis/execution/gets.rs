@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::store::PipelineStore;
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Entry, Key};
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Entry, Key};
 
 /// After a failure, so many of the server's next pipelines don't try: they are probably alike.
 const SKIPPED: usize = 16;

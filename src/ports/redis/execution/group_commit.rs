@@ -25,7 +25,7 @@ use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::server::{Deadline, Dequeued, QueueHead, QueuedCommit};
 use roundtable_client::internal::Engine;
 use roundtable_client::{Error, TransactionError};
-use roundtable_core::state_machine::{LeaseMode, MAX_KEY_BYTES};
+use roundtable_state_machine::{LeaseMode, MAX_KEY_BYTES};
 
 /// The name of the queue of pipelines. Large commits of two servers nearly always share some key, and one key lease on
 /// this name costs less than one in each partition.
@@ -287,8 +287,8 @@ mod tests {
     use roundtable_client::layout::Layout;
     use roundtable_client::location::KeyLocation;
     #[cfg(feature = "lua")]
-    use roundtable_core::state_machine::MAX_DEADLINE;
-    use roundtable_core::wire::Refusal;
+    use roundtable_state_machine::MAX_DEADLINE;
+    use roundtable_wire::Refusal;
 
     /// Commits a pipeline on keys of its own, and returns when that was done.
     async fn pipeline(store: &PipelineStore<'_>, number: usize) -> Instant {

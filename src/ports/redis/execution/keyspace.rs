@@ -18,10 +18,10 @@ use crate::redis::reply::Reply;
 use roundtable_client::Error;
 use roundtable_client::channels::glob;
 use roundtable_client::internal::{PartitionRef, unexpected};
-use roundtable_core::future::{join_all, try_join_all};
 use roundtable_core::id::PartitionId;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{
+use roundtable_net::future::{join_all, try_join_all};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{
     Answer, Database, DatabaseSize, KeyBytes, MAX_KEY_BYTES, MAX_SCAN_ENTRIES, Operation, Query,
 };
 

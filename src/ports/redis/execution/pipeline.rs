@@ -161,7 +161,7 @@ mod tests {
     use crate::redis::commands::plan;
     use crate::redis::tests::{answers, session};
     use roundtable_client::internal::testing::{Net, NodeBehaviour};
-    use roundtable_core::wire::Refusal;
+    use roundtable_wire::Refusal;
 
     fn counting(keys: &[String]) -> Vec<u8> {
         keys.iter()

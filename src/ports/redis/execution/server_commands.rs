@@ -15,11 +15,12 @@ use roundtable_client::health::is_small;
 use roundtable_client::internal::unexpected;
 use roundtable_client::layout::Layout;
 use roundtable_client::location::KeyLocation;
-use roundtable_core::future::join_all;
 use roundtable_core::id::NodeId;
 use roundtable_core::os::resident_bytes;
-use roundtable_core::state_machine::Database;
-use roundtable_core::wire::{ChannelMessage, MemoryStatus, NodeStatus, Rpc as _, Topic, TopicKind};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::join_all;
+use roundtable_state_machine::Database;
+use roundtable_wire::{ChannelMessage, MemoryStatus, NodeStatus, Topic, TopicKind};
 
 impl PipelineStore<'_> {
     pub(super) async fn server_command(&self, command: ServerCommand) -> Result<Reply, ExecFailure> {
@@ -189,7 +190,7 @@ fn human(bytes: u64) -> String {
 mod tests {
     use super::*;
     use roundtable_client::report::testing::{replica, status};
-    use roundtable_core::wire::PartitionStatus;
+    use roundtable_wire::PartitionStatus;
 
     #[test]
     fn a_node_that_has_joined_but_copied_nothing_yet_confirms_nothing() {

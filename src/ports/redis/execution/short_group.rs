@@ -18,9 +18,9 @@ use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction, Update};
 use crate::redis::reply::Reply;
 use roundtable_client::internal::failure;
-use roundtable_core::state_machine::collection::{Action, Returned, Span};
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{self, Edits, Key, Transacted};
+use roundtable_state_machine::collection::{Action, Returned, Span};
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{Edits, Key, Transacted};
 
 /// How many groups on a key run one by one for each that has failed.
 const SKIPPED: u16 = 32;
@@ -132,11 +132,11 @@ impl PipelineStore<'_> {
     async fn commit_edit(&self, group: &ShortGroup<'_>, edits: Edits) -> Result<Vec<Reply>, ExecFailure> {
         let change = Change::Edit { edits, sets_ttl: true, ttl_ms: Some(group.ttl_ms) };
         match self.client()?.write(operation(group.key.clone(), None, change)).await? {
-            state_machine::Reply::Transaction(Transacted::Committed { results }) => {
+            roundtable_state_machine::Reply::Transaction(Transacted::Committed { results }) => {
                 Ok(group.answers_to(results.first().copied()))
             }
             // Alone, the command that doesn't fit gets its own error.
-            state_machine::Reply::Transaction(Transacted::Aborted(_)) => {
+            roundtable_state_machine::Reply::Transaction(Transacted::Aborted(_)) => {
                 Err(ExecFailure::Refused(Reply::Nil))
             }
             other => Err(failure(&other).into()),

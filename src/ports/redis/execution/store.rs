@@ -13,16 +13,16 @@ use crate::redis::plan::Slot;
 use crate::redis::server::ServerState;
 use roundtable_client::internal::{failure, unexpected};
 use roundtable_client::{Client, Error};
-use roundtable_core::future::Yielder;
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{
+use roundtable_core::time::Timestamp;
+use roundtable_net::future::Yielder;
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{
     Abort, Answer, BYTES_PER_KEY, Condition, Database, Entry, Key, MAX_TRANSACTION_KEYS, Operation, Part,
     Query, Transacted,
 };
-use roundtable_core::time::Timestamp;
-use roundtable_core::wire::MAX_GLANCED;
+use roundtable_wire::MAX_GLANCED;
 
 /// Keys that one command reads or changes at the same time.
 pub(super) const PARALLEL_KEYS: usize = 64;
@@ -158,7 +158,7 @@ impl<'a> PipelineStore<'a> {
     /// Writes what a command has changed.
     pub(super) async fn write(&self, operation: Operation) -> Result<(), Error> {
         use Transacted::{Aborted, Committed};
-        use roundtable_core::state_machine::Reply::{Deleted, Transaction, Written};
+        use roundtable_state_machine::Reply::{Deleted, Transaction, Written};
         match self.client()?.write(operation).await? {
             Written { .. } | Deleted { .. } | Transaction(Committed { .. }) => Ok(()),
             Transaction(Aborted(Abort::Condition { found, .. })) => Err(Error::Conflict { version: found }),

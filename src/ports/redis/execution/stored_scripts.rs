@@ -19,9 +19,9 @@ use crate::redis::plan::RedisTransaction;
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash};
 use roundtable_client::{Client, DatasetError, Error};
-use roundtable_core::batch::dataset::{Format, SCRIPT_PREFIX};
-use roundtable_core::future::try_join_all;
+use roundtable_core::dataset::{Format, SCRIPT_PREFIX};
 use roundtable_core::time::Timestamp;
+use roundtable_net::future::try_join_all;
 
 /// Bytes per record of such a dataset.
 const RECORD_BYTES: usize = 64 * 1024;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Slot, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::Returned;
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Key, MAX_TRANSACTION_KEYS};
+use roundtable_state_machine::collection::Returned;
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{Key, MAX_TRANSACTION_KEYS};
 
 impl RedisTransaction {
     /// The transaction as one change for each key, to commit without reading. `None`: the commands must read their keys

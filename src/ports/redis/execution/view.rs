@@ -24,9 +24,9 @@ use crate::redis::scripts::{Interpreter, Invocation, no_script};
 use crate::redis::server::ServerState;
 use roundtable_client::channels::glob;
 use roundtable_client::internal::{Basis, Draft, LockGrant};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Condition, Database, Key, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
-use roundtable_core::wire::ChannelMessage;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Condition, Database, Key, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
+use roundtable_wire::ChannelMessage;
 
 /// Most work that commands do on the connection's task before they need a thread, in bytes of the values that they
 /// scan.

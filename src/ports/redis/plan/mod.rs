@@ -13,9 +13,9 @@ use super::reply::Reply;
 use super::scripts::{Invocation, ScriptCommand};
 pub(super) use remote::Remote;
 use roundtable_client::internal::{ClaimTerms, LockGrant};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Claim, Condition, Database, Key};
-use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Claim, Condition, Database, Key};
+use roundtable_wire::{ChannelMessage, Topic, TopicKind};
 pub(super) use slot::{MAX_RANGE_BYTES, Slot, memory_of};
 pub(super) use update::{OnHead, OnKeys, Single, Update};
 

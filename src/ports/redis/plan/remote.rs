@@ -7,10 +7,10 @@
 use std::sync::{Arc, Mutex};
 
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::{Action, Collection, Fault, MAX_RESULT_BYTES, Returned};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Edited, Edits, MAX_PART_BYTES, MAX_TRIED, strings};
 use roundtable_core::sync::lock;
+use roundtable_state_machine::collection::{Action, Collection, Fault, MAX_RESULT_BYTES, Returned};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Edited, Edits, MAX_PART_BYTES, MAX_TRIED, strings};
 
 /// A remote collection is fetched after this many steps, and one more for each [`ELEMENTS_PER_STEP`] of its length.
 const MIN_STEPS: usize = 8;

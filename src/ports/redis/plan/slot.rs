@@ -6,9 +6,9 @@ use super::remote::{Remote, next_page};
 use crate::redis::failure::answer_to;
 use crate::redis::reply::Reply;
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned};
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{
+use roundtable_state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned};
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{
     Condition, Edits, KeyHead, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, strings,
 };
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use super::slot::Slot;
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Returned};
-use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Edits, Key, KeyHead};
+use roundtable_state_machine::collection::{Action, Returned};
+use roundtable_state_machine::logged::{Change, Kind};
+use roundtable_state_machine::{Edits, Key, KeyHead};
 
 /// A function of keys that returns the answer. `Err` is an answer, too.
 pub(in crate::redis) trait OnKeys<T: ?Sized>:

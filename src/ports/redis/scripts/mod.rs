@@ -28,8 +28,8 @@ use sha1::{Digest, Sha1};
 
 use super::reply::Reply;
 pub(super) use lua::{IS_BUILT_IN, Interpreter};
-use roundtable_core::state_machine::Database;
 use roundtable_core::sync::lock;
+use roundtable_state_machine::Database;
 pub(super) use threads::{Interrupted, Threads};
 
 /// Longest text of a script, in bytes.

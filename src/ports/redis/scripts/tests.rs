@@ -17,9 +17,9 @@ use crate::redis::session::Session;
 use crate::redis::tests::transactions::said;
 use crate::redis::tests::{answers_in, converse, session};
 use roundtable_client::Client;
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::state_machine::MAX_DEADLINE;
+use roundtable_core::dataset::Format;
 use roundtable_node::internal::testing::Members;
+use roundtable_state_machine::MAX_DEADLINE;
 
 /// What Redis 7.2.11 answers, one command a line: the version of the protocol, its words, and the answer. One word
 /// alone is a script with a key and two arguments.
@@ -330,7 +330,7 @@ fn run_with(
 ) -> Option<Reply> {
     let script = Script::new(ScriptHash::of(text.as_bytes()), text.into()).unwrap();
     let invocation = Invocation {
-        database: roundtable_core::state_machine::Database::FIRST,
+        database: roundtable_state_machine::Database::FIRST,
         hash: script.hash,
         script: std::sync::OnceLock::new(),
         keys: Vec::new(),

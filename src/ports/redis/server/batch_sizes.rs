@@ -7,9 +7,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::redis::reply::Reply;
-use roundtable_core::overload::{BatchStart, BatchWindow};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_wire::overload::{BatchStart, BatchWindow};
 
 /// The most further bytes of one batch.
 const MAX_BATCH_BYTES: usize = 1024 * 1024;

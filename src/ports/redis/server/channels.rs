@@ -20,9 +20,9 @@ use crate::redis::budget::{Budget, FREE_BYTES, Share, no_memory};
 use crate::redis::reply::Reply;
 use roundtable_client::channels::{self, Topics, glob};
 use roundtable_client::{Client, Error};
-use roundtable_core::state_machine::{Key, KeyEvent};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
+use roundtable_state_machine::{Key, KeyEvent};
+use roundtable_wire::{ChannelMessage, Topic, TopicKind};
 
 /// The channel on which sentinels name a new master.
 pub(in crate::redis) const SWITCH_MASTER: &[u8] = b"+switch-master";

@@ -18,13 +18,14 @@ use super::channels::{Channels, SWITCH_MASTER};
 use super::masters::{self, Masters, Starts};
 use roundtable_client::internal::PartitionRef;
 use roundtable_client::{Client, Error};
-use roundtable_core::future::{boxed, finish_anyway, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::Query;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{RedisPort, Rpc as _, SwarmView, TopicKind};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::{boxed, finish_anyway, join_all};
+use roundtable_state_machine::Query;
+use roundtable_wire::{RedisPort, SwarmView, TopicKind};
 
 /// Pause between two looks at the member.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use roundtable_client::Client;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::NodeStatus;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_wire::NodeStatus;
 
 /// For how long a server relies on what the members have said.
 const FRESH: Duration = Duration::from_secs(1);

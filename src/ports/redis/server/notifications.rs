@@ -21,10 +21,10 @@ use tokio::time::sleep;
 
 use roundtable_client::internal::PartitionRef;
 use roundtable_client::{Client, Error};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Key, KeyEvent, Verb};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::ChannelMessage;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Key, KeyEvent, Verb};
+use roundtable_wire::ChannelMessage;
 
 /// The names of all channels for events begin so.
 pub(super) const PREFIX: &[u8] = b"__key";

@@ -15,10 +15,11 @@ use crate::redis::server::ServerState;
 use crate::redis::session::Session;
 use roundtable_client::Client;
 use roundtable_client::internal::testing::Net;
-use roundtable_core::future::boxed;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Request, Rpc as _};
+use roundtable_net::Rpc as _;
+use roundtable_net::future::boxed;
 use roundtable_node::internal::testing::net_with_mailboxes;
+use roundtable_wire::Request;
 
 /// A server and the tasks of its connections.
 pub(super) struct Server {

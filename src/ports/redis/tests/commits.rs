@@ -12,9 +12,9 @@ use roundtable_client::TransactionError;
 use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_client::internal::{Draft, Engine};
 use roundtable_core::id::SwarmId;
-use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Condition, Key, MAX_DEADLINE, MAX_LEASED_KEYS};
-use roundtable_core::wire::Refusal;
+use roundtable_state_machine::logged::Change;
+use roundtable_state_machine::{Condition, Key, MAX_DEADLINE, MAX_LEASED_KEYS};
+use roundtable_wire::Refusal;
 
 #[tokio::test]
 async fn a_value_of_any_kind_is_replaced_by_a_collection_beyond_one_log_entry() {

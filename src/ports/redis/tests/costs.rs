@@ -7,7 +7,7 @@ use crate::redis::session::Session;
 use roundtable_client::Client;
 use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 /// A swarm whose time stands still, and a client that knows it.
 async fn connected() -> (Net, Client) {

@@ -27,7 +27,7 @@ use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_client::layout::Layout;
 use roundtable_client::location::KeyLocation;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 /// A buffer between client and server.
 const BUFFER: usize = 1 << 20;

@@ -12,7 +12,7 @@ use crate::redis::server::ServerState;
 use crate::redis::session::Session;
 use roundtable_client::Client;
 use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 /// The values in some answers; 0 for an absent key.
 fn numbers(said: &str) -> Vec<u32> {

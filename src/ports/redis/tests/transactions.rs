@@ -7,7 +7,7 @@ use futures::future::join_all;
 use super::answers;
 use roundtable_client::Client;
 use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
-use roundtable_core::wire::Refusal;
+use roundtable_wire::Refusal;
 
 /// Sends lines over one connection, and returns all answers with `|` for each line end.
 pub(in crate::redis) async fn said(client: &Client, lines: &[&str]) -> String {
@@ -203,7 +203,7 @@ async fn transactions_have_a_limit() {
 #[ignore = "slow"]
 async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_watch() {
     let net = Net::new();
-    let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = net.client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
     let mut input = "multi\nselect 1\n".to_owned();
     for key in 0..17_000 {
         let _ = writeln!(input, "hset {key} field value");
@@ -217,7 +217,7 @@ async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_w
 
 #[tokio::test]
 async fn large_values_in_many_partitions_commit_in_pieces() {
-    let client = Net::new().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
     let mut input = "*41\r\n$4\r\nmset\r\n".to_owned();
     for key in 10..30 {
         let _ = write!(input, "$2\r\n{key}\r\n$250000\r\n{}\r\n", "v".repeat(250_000));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use roundtable::NodeId;
-use roundtable_core::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
+use roundtable_ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
 
 use crate::fixtures::checker::Ret;
 use crate::fixtures::lab::judge::History;

@@ -142,7 +142,7 @@ async fn program() {
 
 /// As the documentation of `Shards` says.
 fn shard_of(key: &str) -> u32 {
-    u32::from(roundtable_core::ring::RingPosition::of_key(key.as_bytes()).as_bytes()[0]) * COUNTERS / 256
+    u32::from(roundtable_ring::RingPosition::of_key(key.as_bytes()).as_bytes()[0]) * COUNTERS / 256
 }
 
 /// Counts requests, and saves before each answer.

@@ -15,7 +15,7 @@ use crate::output::render::{Output, Table, printable};
 use roundtable_client::blocks::{Census, Evidence, is_temporary};
 use roundtable_client::report::json::{dataset_json, with_bytes};
 use roundtable_client::report::units;
-use roundtable_core::batch::dataset::DatasetSummary;
+use roundtable_core::dataset::DatasetSummary;
 
 /// How long a member has to say which blocks it holds.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);

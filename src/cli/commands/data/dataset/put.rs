@@ -14,8 +14,8 @@ use crate::output::render::{Output, note};
 use roundtable_client::report::json::{merged, version_json};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::table::InputKind;
+use roundtable_compute::table::InputKind;
+use roundtable_core::dataset::Format;
 use roundtable_core::id::Version;
 
 /// Write a dataset

@@ -6,9 +6,9 @@ use std::ffi::OsString;
 use crate::commands::data::location::{Input, Location, Passage};
 use crate::commands::data::table::{TableOptions, format_of_rows};
 use crate::output::exit::{Code, Failure};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::sort::Key;
-use roundtable_core::batch::table::{By, Compare, Converter, Purpose};
+use roundtable_compute::sort::Key;
+use roundtable_compute::table::{By, Compare, Converter, Purpose};
+use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 
 /// A program with its arguments.

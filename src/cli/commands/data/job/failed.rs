@@ -11,8 +11,8 @@ use crate::output::render::{note, visible};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::{FailedRecord, JobSummary};
-use roundtable_core::batch::dataset::Format;
-use roundtable_core::batch::table::Converter;
+use roundtable_compute::table::Converter;
+use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoder;
 
 /// Suffix of the copy of an input that the failed records replace.

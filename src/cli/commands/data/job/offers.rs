@@ -9,7 +9,7 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, note, visible};
 use roundtable_client::jobs::offered_commands;
 use roundtable_client::report::{names, view};
-use roundtable_core::wire::Callers;
+use roundtable_wire::Callers;
 
 /// List the commands that members offer
 #[derive(Debug, Args)]

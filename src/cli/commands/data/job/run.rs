@@ -31,8 +31,8 @@ use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{self, parse_bytes, parse_positive_duration};
 use roundtable_client::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
-use roundtable_core::batch::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
-use roundtable_core::batch::dataset::Format;
+use roundtable_compute::programs::{Limits, MAX_COMPONENT_BYTES, ProgramName};
+use roundtable_core::dataset::Format;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::text::Encoding;
 

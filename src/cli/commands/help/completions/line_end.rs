@@ -117,7 +117,7 @@ impl<'a> LineEnd<'a> {
                 commands.map(|it| (it.get_name().to_owned(), first_line(it.get_about()))).collect()
             }
             Fits::Value(argument) if name_of(argument) == "PROGRAM" => {
-                let programs = roundtable_core::batch::compute::ready::programs();
+                let programs = roundtable_compute::programs::ready::programs();
                 programs.iter().map(|program| (program.name().name.clone(), String::new())).collect()
             }
             Fits::Value(argument) => {

@@ -18,8 +18,8 @@ use roundtable_client::report::steps::{Step, commit, committed_json, key_of_cond
 use roundtable_client::report::units::parse_positive_duration;
 use roundtable_client::{Committed, TransactionError};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{Change, Condition, MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 use roundtable_core::text::Reader;
+use roundtable_state_machine::{Change, Condition, MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 
 /// Longest input, in bytes.
 const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;

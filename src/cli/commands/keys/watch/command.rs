@@ -24,7 +24,7 @@ use crate::output::spool::{spool, unwritten};
 use crate::supervisor::{HookRun, HookRuns, run_hook};
 use roundtable_client::Client;
 use roundtable_client::internal::AnyChange;
-use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_state_machine::collection::AnyEntry;
 
 /// Pause before the input of a run is written again: after a failure, or if the watch is behind it.
 const RETRY: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use crate::output::render::{Output, note, printable};
 use roundtable_client::KeyChange;
 use roundtable_client::internal::{AnyChange, Watcher};
 use roundtable_client::report::json::{version_json, with_bytes};
-use roundtable_core::future::spawn_blocking;
+use roundtable_net::future::spawn_blocking;
 
 /// Print a key's value, or run a command, each time it changes
 #[derive(Debug, Args)]

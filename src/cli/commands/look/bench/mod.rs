@@ -35,7 +35,7 @@ use plan::{Mix, Plan};
 use report::Report;
 use roundtable_client::report::plural;
 use roundtable_client::{Error, LockError, LockGuard};
-use roundtable_core::state_machine::MAX_DEADLINE;
+use roundtable_state_machine::MAX_DEADLINE;
 
 /// Concurrent operations while the keys are written before the measurement and removed after it.
 const BULK_IN_FLIGHT: usize = 256;

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::messages::STAMP_BYTES;
-use roundtable_core::state_machine::MAX_VALUE_BYTES;
+use roundtable_state_machine::MAX_VALUE_BYTES;
 
 /// Limit of concurrent operations: each is a task and a histogram in this process.
 const MAX_IN_FLIGHT: usize = 4096;

@@ -10,9 +10,9 @@ use crate::commands::data::copies::{describe, fix_for};
 use roundtable_client::blocks::{Census, Evidence};
 use roundtable_client::report::units;
 use roundtable_client::{Client, DatasetError, Error};
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::NodeId;
-use roundtable_core::storage::{BLOCKS_DIRECTORY, swarms_with_blocks};
+use roundtable_net::future::spawn_blocking;
+use roundtable_storage::{BLOCKS_DIRECTORY, swarms_with_blocks};
 
 /// How long a member has for each response, and how long the sizes of directories may take.
 const LIMIT: Duration = Duration::from_secs(3);

@@ -13,10 +13,10 @@ use crate::machine::state;
 use crate::os;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::report::units;
-use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use roundtable_core::os::disk_space;
 use roundtable_core::os::{FileAt, check_durable};
 use roundtable_core::time::Clock;
+use roundtable_net::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 
 /// Bytes of each write, as in a node's log.
 const WRITE_BYTES: usize = 4096;

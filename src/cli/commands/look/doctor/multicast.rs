@@ -8,7 +8,7 @@ use if_addrs::{IfOperStatus, Interface};
 
 use super::Finding;
 use crate::os::words::ALLOW_MULTICAST;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_net::hear_own;
 
 /// Limit for receiving the question.

@@ -9,7 +9,7 @@ use crate::connect::choice::Choice;
 use crate::connect::known::Swarm;
 use roundtable_client::invite::{LOOK_WINDOW, Neighbours, SwarmNearby, look_around};
 use roundtable_client::report::{self, unreached};
-use roundtable_net::is_loopback;
+use roundtable_core::multiaddr::is_loopback;
 use roundtable_net::rendezvous::{Rendezvous, namesakes};
 
 /// The most swarms to name, and the most unreached nodes.

@@ -15,10 +15,11 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::{name, plain_address};
 use roundtable_client::{Client, ConnectError, Connection, Error};
-use roundtable_core::future::join_all;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberView, NodeStatus, SwarmView};
-use roundtable_net::{Interfaces, Ticket, is_loopback};
+use roundtable_core::multiaddr::is_loopback;
+use roundtable_net::future::join_all;
+use roundtable_net::{Interfaces, Ticket};
+use roundtable_wire::{MemberView, NodeStatus, SwarmView};
 
 /// Members that are dialled, all at the same time.
 const MAX_DIALLED: usize = 32;

@@ -27,8 +27,8 @@ use roundtable_client::report::view::{alive, leads, memory_text, name, plain_add
 use roundtable_client::{Client, UpgradeStatus};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
-use roundtable_core::wire::{Labels, MemberInfo, MemberView, MemoryStatus, NodeStatus, SwarmView};
+use roundtable_ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
+use roundtable_wire::{Labels, MemberInfo, MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// The columns that a narrow terminal goes without, the least important first.
 const SPARE_COLUMNS: [&str; 6] = ["PROGRAM", "LEADS", "PING", "MEMORY", "LABELS", "ADDRESS"];
@@ -324,7 +324,7 @@ fn members_json(checkup: &Checkup, shown: &Shown, upgrade: &UpgradeStatus) -> Va
 mod tests {
     use super::*;
     use roundtable_client::report::testing::{member, node, view};
-    use roundtable_core::gossip::MemberState;
+    use roundtable_core::member::MemberState;
 
     fn swarm(members: u8) -> SwarmView {
         SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }

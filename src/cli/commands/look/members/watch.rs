@@ -14,7 +14,7 @@ use roundtable_client::report::members::event_json;
 use roundtable_client::report::view::plain_address;
 use roundtable_client::{MemberEvent, MemberEvents};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberInfo, Presence};
+use roundtable_wire::{MemberInfo, Presence};
 
 /// The most events that wait for the command. Later changes are merged until there is room.
 const MAX_WAITING: usize = 1024;

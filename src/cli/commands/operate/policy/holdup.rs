@@ -7,8 +7,8 @@ use roundtable_client::health::is_small;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::ring::PolicyChange;
-use roundtable_core::wire::{NodeStatus, SwarmView};
+use roundtable_ring::PolicyChange;
+use roundtable_wire::{NodeStatus, SwarmView};
 
 /// What partitions wait for. Only copying ends by itself.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl fmt::Display for Holdup {
 mod tests {
     use super::*;
     use roundtable_client::report::testing::{node, replica, status, view};
-    use roundtable_core::wire::{PartitionStatus, StorageStatus};
+    use roundtable_wire::{PartitionStatus, StorageStatus};
 
     #[test]
     fn a_removal_names_what_it_waits_for_and_never_the_removed_node() {

@@ -17,8 +17,8 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 use holdup::Holdup;
 use roundtable_client::report::units;
-use roundtable_core::ring::PolicyChange;
-use roundtable_core::wire::{ChangePolicy, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_ring::PolicyChange;
+use roundtable_wire::{ChangePolicy, NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);

@@ -18,10 +18,10 @@ use roundtable_client::health::{Checkup, Gathered, Purpose};
 use roundtable_client::report::names::{learn_from, named_view};
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::ring::PolicyChange;
-use roundtable_core::wire::{ListPeers, NodeStatus, SwarmView};
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
+use roundtable_ring::PolicyChange;
+use roundtable_wire::{ListPeers, NodeStatus, SwarmView};
 
 /// Take a dead or stopped node out of the swarm for good
 #[derive(Debug, Args)]

@@ -16,9 +16,9 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
-use roundtable_core::ring::{PolicyChange, ReplicaCount};
-use roundtable_core::wire::{NodeStatus, SwarmView};
 use roundtable_node::Node;
+use roundtable_ring::{PolicyChange, ReplicaCount};
+use roundtable_wire::{NodeStatus, SwarmView};
 
 /// Show or change the number of replicas: 3 or 5
 #[derive(Debug, Args)]

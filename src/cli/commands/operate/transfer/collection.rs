@@ -7,9 +7,9 @@ use crate::output::exit::Failure;
 use roundtable_client::Error;
 use roundtable_client::internal::unexpected;
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Answer, Edits, Key, Query, joined, strings};
+use roundtable_state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Answer, Edits, Key, Query, joined, strings};
 
 async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
     match client.of_all_kinds().read(Query::GetIn { key: key.clone() }).await? {

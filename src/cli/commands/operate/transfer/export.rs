@@ -25,8 +25,8 @@ use crate::output::render::{Output, ascii_json, harmless_json};
 use crate::output::spool::{spool, unwritten};
 use roundtable_client::internal::{ListOptions, Listing, Wanted, other_databases};
 use roundtable_client::report::plural::counted;
-use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::{Database, Key};
+use roundtable_state_machine::collection::AnyEntry;
+use roundtable_state_machine::{Database, Key};
 
 /// The backoff after a large collection has changed during an export.
 const PAUSE: Duration = Duration::from_millis(50);

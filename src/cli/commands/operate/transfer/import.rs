@@ -20,7 +20,7 @@ use crate::output::exit::Failure;
 use crate::output::progress::counting;
 use crate::output::render::Output;
 use roundtable_client::report::plural::counted;
-use roundtable_core::future::spawn_blocking;
+use roundtable_net::future::spawn_blocking;
 
 /// Write the keys of a file, or copy those of a Redis
 #[derive(Debug, Args)]

@@ -21,9 +21,9 @@ use super::record::{ImportWrite, Record};
 use super::writer::named;
 use crate::output::render::visible;
 use roundtable_client::backup::MAGIC;
-use roundtable_core::state_machine::Key;
-use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::text::Reader;
+use roundtable_state_machine::Key;
+use roundtable_state_machine::logged::Kind;
 
 const REDIS_DUMP: &str = "this is a dump of Redis. Let a Redis load it: `redis-server --port 6390 --dir DIRECTORY \
                           --dbfilename FILE`. Then run `roundtable import redis://127.0.0.1:6390`";
@@ -245,7 +245,7 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
-    use roundtable_core::state_machine::logged::Change;
+    use roundtable_state_machine::logged::Change;
 
     fn found(input: impl Read + Send) -> Result<Vec<String>, String> {
         let mut all = Vec::new();

@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::record::Record;
-use roundtable_core::state_machine::collection::{Head, Score, id_text, parse_id, split_id};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Database, Key, MAX_VALUE_BYTES, joined, strings};
+use roundtable_state_machine::collection::{Head, Score, id_text, parse_id, split_id};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Database, Key, MAX_VALUE_BYTES, joined, strings};
 
 /// Longest line, in bytes: JSON takes up to six for one.
 pub(super) const MAX_LINE_BYTES: usize = 8 * MAX_VALUE_BYTES;
@@ -277,8 +277,8 @@ mod tests {
 
     use super::*;
     use roundtable_core::id::Version;
-    use roundtable_core::state_machine::logged::Change;
-    use roundtable_core::state_machine::{Entry, MAX_KEY_BYTES, push_string};
+    use roundtable_state_machine::logged::Change;
+    use roundtable_state_machine::{Entry, MAX_KEY_BYTES, push_string};
 
     /// What the import of a line writes.
     fn written(line: &str) -> Result<(Key, Kind, Vec<u8>, Option<u64>), String> {
@@ -345,7 +345,7 @@ mod tests {
     fn a_line_of_scan_is_read() {
         let entry = Entry {
             value: vec![0xff],
-            kind: roundtable_core::state_machine::Kind::String,
+            kind: roundtable_state_machine::Kind::String,
             version: Version(7),
             ttl_ms: None,
         };

@@ -7,7 +7,7 @@ use super::line::BytesEncoding::Base64;
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
-use roundtable_core::state_machine::Key;
+use roundtable_state_machine::Key;
 
 /// After so many keys of etcd without any value, the output counts as one of `--keys-only`.
 const MAX_WITHOUT_VALUE: usize = 1000;

@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::record::ImportWrite;
 use roundtable_client::internal::{BulkWrite as _, MAX_ROUND_BYTES, MAX_ROUND_WRITES};
-use roundtable_core::state_machine::Key;
+use roundtable_state_machine::Key;
 
 /// What a source finds.
 #[derive(Debug, PartialEq, Eq)]

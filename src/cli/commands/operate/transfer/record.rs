@@ -5,9 +5,9 @@
 use serde::{Deserialize, Serialize};
 
 use roundtable_client::internal::BulkWrite;
-use roundtable_core::state_machine::collection::{Head, arrange, split_id};
-use roundtable_core::state_machine::logged::{Change, Condition, Kind};
-use roundtable_core::state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};
+use roundtable_state_machine::collection::{Head, arrange, split_id};
+use roundtable_state_machine::logged::{Change, Condition, Kind};
+use roundtable_state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};
 
 /// A key, or some elements of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -172,7 +172,7 @@ fn flat(kind: Kind, elements: &[Vec<u8>], head: Option<Head>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::state_machine::collection::{Collection, PIECE_BYTES};
+    use roundtable_state_machine::collection::{Collection, PIECE_BYTES};
 
     #[test]
     fn a_large_collection_is_made_by_short_writes() {

@@ -16,9 +16,9 @@ use crate::output::render::{Output, visible};
 use roundtable_client::FileError;
 use roundtable_client::backup::{BackupContents, BackupMethod, BackupReader, TimeOff};
 use roundtable_client::report::plural::counted;
-use roundtable_core::batch::dataset::SCRIPT_PREFIX;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Database, Imported};
+use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Database, Imported};
 
 /// Prints the keys that have a prefix in these databases.
 pub(super) async fn print(

@@ -13,8 +13,8 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
 use roundtable_client::Error;
 use roundtable_client::internal::{Batches, BulkJob, WriteOutcome, keep_failure, shortened};
-use roundtable_core::state_machine::{Abort, Key};
 use roundtable_core::sync::lock;
+use roundtable_state_machine::{Abort, Key};
 
 /// What an import has done.
 #[derive(Debug, Default)]

@@ -8,8 +8,8 @@ use super::screen::Screen;
 use crate::connect::Client;
 use crate::output::exit::Failure;
 use roundtable_client::{LockError, LockGuard};
-use roundtable_core::future::boxed;
 use roundtable_core::vec_map::VecMap;
+use roundtable_net::future::boxed;
 
 /// Locks by name. Dropping it gives all of them up.
 pub(super) struct Held {

@@ -14,7 +14,7 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, standing};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::SwarmView;
+use roundtable_wire::SwarmView;
 
 /// Interval between checks of the membership.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -113,9 +113,9 @@ fn changes(before: &SwarmView, now: &SwarmView, details: &MemberDetails) -> Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
-    use roundtable_core::wire::MemberView;
+    use roundtable_core::member::MemberState;
+    use roundtable_wire::MemberView;
 
     fn view(members: &[(u8, MemberState)]) -> SwarmView {
         let member = |&(number, state): &(u8, MemberState)| MemberView {

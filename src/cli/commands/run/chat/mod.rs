@@ -44,8 +44,8 @@ use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::alive;
 use roundtable_client::{Error, Outcome};
-use roundtable_core::future::boxed;
 use roundtable_core::id::Version;
+use roundtable_net::future::boxed;
 use screen::Screen;
 use watches::Watches;
 

@@ -52,7 +52,7 @@ impl People {
 mod tests {
     use super::*;
     use roundtable_core::id::Version;
-    use roundtable_core::state_machine::{Entry, Kind};
+    use roundtable_state_machine::{Entry, Kind};
 
     fn present(key: &str, nick: &str) -> KeyChange {
         let entry = Entry { value: nick.into(), kind: Kind::String, version: Version(1), ttl_ms: None };

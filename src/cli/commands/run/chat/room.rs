@@ -399,7 +399,7 @@ mod tests {
     async fn a_message_that_is_not_written_takes_no_number() {
         let node = alone().await;
         let room = Room::new(node.client().erased(), "tea");
-        let text = "x".repeat(roundtable_core::state_machine::MAX_VALUE_BYTES);
+        let text = "x".repeat(roundtable_state_machine::MAX_VALUE_BYTES);
         room.say(&ChatMessage { nick: "ada".to_owned(), text, from: 1, age_ms: None })
             .await
             .expect_err("too long");

@@ -10,8 +10,8 @@ use crate::output::entry::readable;
 use crate::output::exit::Failure;
 use crate::output::render::visible;
 use roundtable_client::internal::{AnyChange, Watcher};
-use roundtable_core::future::boxed;
 use roundtable_core::vec_map::VecMap;
+use roundtable_net::future::boxed;
 
 /// The most watches of one chat.
 const MAX_WATCHES: usize = 16;

@@ -24,11 +24,11 @@ use roundtable_client::layout::Layout;
 use roundtable_client::report::units::duration;
 use roundtable_client::report::view::leads;
 use roundtable_client::{Lock, LockError};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::MAX_DEADLINE;
-use roundtable_core::wire::SwarmView;
+use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_net::rendezvous::running_here;
+use roundtable_state_machine::MAX_DEADLINE;
+use roundtable_wire::SwarmView;
 
 /// The swarm's name, also in the commands that are printed.
 const SWARM: &str = "demo";

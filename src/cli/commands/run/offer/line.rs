@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use crate::os::{find, os_string};
-use roundtable_core::batch::table::Cells;
+use roundtable_compute::table::Cells;
 
 /// Bytes at the beginning of each file that count for a command's version, beside the file's length.
 const VERSION_BYTES: u64 = 1024 * 1024;

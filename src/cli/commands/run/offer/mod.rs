@@ -19,10 +19,10 @@ use guard::Risk;
 use line::CommandLine;
 use process::Processes;
 use roundtable_client::jobs::MAX_SLOTS;
-use roundtable_core::batch::compute::ProgramName;
+use roundtable_compute::programs::ProgramName;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
-use roundtable_core::wire::Callers;
 use roundtable_node::internal::{Offer, Offers};
+use roundtable_wire::Callers;
 
 /// The word of a command that stands for the record.
 const RECORD: &str = "{}";

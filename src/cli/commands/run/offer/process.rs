@@ -13,11 +13,11 @@ use super::line::CommandLine;
 use crate::machine::inherited;
 use crate::os::{OfferedRun, OfferedRuns, Printed, exit_code, was_stopped};
 use crate::output::render::note;
-use roundtable_core::batch::compute::ProgramError;
-use roundtable_core::batch::table::Cells;
-use roundtable_core::future::{Boxed, boxed, spawn_blocking};
-use roundtable_core::wire::{CommandCall, CommandEnd, Site, WorkError};
+use roundtable_compute::programs::ProgramError;
+use roundtable_compute::table::Cells;
+use roundtable_net::future::{Boxed, boxed, spawn_blocking};
 use roundtable_node::internal::Launcher;
+use roundtable_wire::{CommandCall, CommandEnd, Site, WorkError};
 
 /// The variables that a command inherits, beside those that begin with `LC_`. Any other may hold a secret.
 const INHERITED: [&str; 8] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR"];

@@ -16,7 +16,7 @@ use roundtable_client::health::stopping::loss_warning;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
-use roundtable_core::gossip::MemberState;
+use roundtable_core::member::MemberState;
 
 /// How long the service's node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);

@@ -16,10 +16,11 @@ use crate::output::advice::Aim;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::StartError;
+use roundtable_core::data_dir::DataError;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::storage::{DataDir, DataError};
 use roundtable_net::rendezvous::{Rendezvous, running_here, swarms_here};
 use roundtable_node::internal::{KeptNode, machine_id};
+use roundtable_storage::DataDir;
 
 const CODE_HAS_SECRET: &str = "a code brings the swarm's secret with it. Leave --secret-file and ROUNDTABLE_SECRET out, or join by an \
      address instead.";

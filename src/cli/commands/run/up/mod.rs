@@ -46,10 +46,10 @@ use roundtable_client::MIN_JOB_MEMORY;
 use roundtable_client::report::units::{parse_bytes, parse_duration};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
-use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
-use roundtable_core::wire::Labels;
 use roundtable_net::{AddressError, canonical};
 use roundtable_node::MIN_MEMORY_LIMIT;
+use roundtable_ring::{DomainName, ReplicaCount, ZoneError};
+use roundtable_wire::Labels;
 
 const AS_SERVICE: &str = if HAS_SERVICE_AND_OFFERS {
     " `roundtable service install` takes the same options, and starts the node at each boot. Beside that service, `up` \

@@ -23,9 +23,9 @@ use crate::output::render::{Output, note};
 use roundtable_client::invite::sightings::Unreached;
 use roundtable_client::invite::{Code, LOOK_WINDOW, Neighbours, SwarmNearby, look_around, swarm_at};
 use roundtable_client::report::unreached::{self, open_port};
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
+use roundtable_net::future::spawn_blocking;
 use roundtable_node::NodeEvent;
 
 /// A node that has just started may not be in a swarm yet. It is asked again after this time.

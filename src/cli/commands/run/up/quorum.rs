@@ -7,9 +7,9 @@ use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units;
 use roundtable_core::id::NodeId;
-use roundtable_core::replication::Quorum;
-use roundtable_core::wire::NodeStatus;
 use roundtable_node::Node;
+use roundtable_wire::NodeStatus;
+use roundtable_wire::raft::Quorum;
 
 /// What brings the quorum back.
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, plain_address};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_wire::{MemberView, SwarmView};
 
 /// Pause between two updates of the view.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use crate::output::render::Format;
     use roundtable_client::report::testing::{node, view};
-    use roundtable_core::gossip::MemberState;
+    use roundtable_core::member::MemberState;
 
     #[test]
     fn a_person_sees_who_is_there_and_whether_a_node_may_stop() {

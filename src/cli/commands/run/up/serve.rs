@@ -28,7 +28,7 @@ use crate::output::render::{Output, note};
 use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::report::json::merged;
 use roundtable_client::report::view::plain_address;
-use roundtable_net::is_loopback;
+use roundtable_core::multiaddr::is_loopback;
 use roundtable_node::{Node, NodeEvent, Reach};
 use roundtable_ports::http::Server as HttpServer;
 use roundtable_ports::redis::Server as RedisServer;

@@ -27,11 +27,11 @@ use roundtable_client::StartError;
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
-use roundtable_core::wire::Labels;
 use roundtable_net::Interfaces;
 use roundtable_net::rendezvous::running_here;
 use roundtable_node::internal::KeptNode;
 use roundtable_node::{Node, NodeBuilder};
+use roundtable_wire::Labels;
 
 /// How long to wait for another node that is starting or stopping.
 const CHANGING_LIMIT: Duration = Duration::from_secs(15);

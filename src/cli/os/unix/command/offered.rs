@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Supervised, Watchdog};
 use crate::os::unix::procfs;
 use crate::os::{Note, Printed};
-use roundtable_core::future::spawn_blocking;
+use roundtable_net::future::spawn_blocking;
 
 /// The variable with a mark for each run, by which its children are found.
 const MARK: &str = "ROUNDTABLE_TASK";

@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 
 use super::peers::{Peer, Peers, Situation};
-use crate::protocol::Handover;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::NodeId;
+use roundtable_protocol::Handover;
 
 /// What the members have said about a block: whether each holds it.
 pub(super) type Responses = BTreeMap<NodeId, bool>;

@@ -10,9 +10,9 @@
 use std::time::Duration;
 
 use roundtable_core::backoff::Backoff;
-use roundtable_core::batch::dataset::UNSEALED_TTL;
-use roundtable_core::storage::StoredDataset;
+use roundtable_core::dataset::UNSEALED_TTL;
 use roundtable_core::time::Timestamp;
+use roundtable_storage::StoredDataset;
 
 /// The time from a writer's request to the next lookup, and after a failed one. It doubles up to the maximum.
 const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));

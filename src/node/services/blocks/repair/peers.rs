@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::protocol::Handover;
 use roundtable_client::blocks::Placement;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::batch::dataset::BlockStamp;
-use roundtable_core::gossip::SMALL_SWARM;
+use roundtable_core::dataset::BlockStamp;
 use roundtable_core::id::{DatasetId, NodeId};
+use roundtable_core::member::SMALL_SWARM;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{BlockRefusal, BlockState};
+use roundtable_protocol::Handover;
+use roundtable_wire::{BlockRefusal, BlockState};
 
 /// Time between two polls of a member after a change. It doubles while nothing changes.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,10 +7,10 @@ use super::decide::{BlockFacts, Decision, Responses, Step, decide};
 use super::fate::{Existence, Fate};
 use super::peers::{Peers, Situation};
 use roundtable_client::blocks::is_temporary;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::storage::{Flaw, StoredBlock, StoredDataset};
 use roundtable_core::time::Timestamp;
+use roundtable_storage::{Flaw, StoredBlock, StoredDataset};
 
 /// For how long a block that can't be read may still be a last copy, which keeps its node from stopping.
 const PASSING_ERROR: Duration = Duration::from_secs(60);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::fate::{Found, Lookup};
 use super::peers::Polled;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::wire::BlockRefusal;
+use roundtable_wire::BlockRefusal;
 
 #[derive(Debug, Clone)]
 pub(super) enum Task {

@@ -13,11 +13,12 @@ use super::peers::Polled;
 use super::task::{Chore, CopyFailure, Outcome, Task};
 use roundtable_client::Client;
 use roundtable_client::blocks::{BLOCK_LIMIT, Placement, verify_on};
-use roundtable_core::batch::dataset::BlockId;
-use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::storage::{BlockIndex, BlockStore};
-use roundtable_core::wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Refusal, Request, Response, Rpc};
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, join_all, spawn_blocking};
+use roundtable_storage::{BlockIndex, BlockStore};
+use roundtable_wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Refusal, Request, Response};
 use tracing::{debug, info};
 
 /// Timeout of a request about blocks, unless a block is on its way.

@@ -17,12 +17,13 @@ use roundtable_client::blocks::{Census, Evidence, Temporary, incomplete_on};
 use roundtable_client::health::blocks::count_of;
 use roundtable_client::internal::testing::{Net, client_over, node};
 use roundtable_client::{Client, DatasetError};
-use roundtable_core::batch::dataset::{BlockId, Format, MAX_BLOCK_BYTES, UNSEALED_TTL};
+use roundtable_core::dataset::{BlockId, Format, MAX_BLOCK_BYTES, UNSEALED_TTL};
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::storage::{BlockLocation, BlockStore};
+use roundtable_core::mutation::Mutation;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{BlockRefusal, BlockRequest, DatasetTally};
+use roundtable_net::testing::finds_in_time;
+use roundtable_storage::{BlockLocation, BlockStore};
+use roundtable_wire::{BlockRefusal, BlockRequest, DatasetTally};
 
 /// In simulated time; an idle node polls the others every 30 s.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -274,7 +275,7 @@ async fn a_writer_copies_a_block_that_has_lost_its_majority_and_fails_if_no_copy
             .await;
         let block = first().unwrap();
         for number in lost_on {
-            members.blocks(node(*number)).store().remove(block, roundtable_core::storage::BlockIndex::remove);
+            members.blocks(node(*number)).store().remove(block, roundtable_storage::BlockIndex::remove);
         }
         let finished = writer.finish().await;
         if lost_on.len() == 3 {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use roundtable_client::channels::MAX_MESSAGE_BYTES;
 use roundtable_client::channels::rules::MAILBOX_TTL;
-use roundtable_core::wire::{
+use roundtable_wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Response, Topic, TopicKind,
 };
 

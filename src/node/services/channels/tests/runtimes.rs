@@ -7,7 +7,7 @@ use super::*;
 use crate::services::testing::net_with_mailboxes;
 use roundtable_client::internal::testing::MS;
 use roundtable_client::{Error, KeyChange};
-use roundtable_core::state_machine::MAX_DEADLINE;
+use roundtable_state_machine::MAX_DEADLINE;
 
 const LEASE: Duration = Duration::from_secs(3);
 

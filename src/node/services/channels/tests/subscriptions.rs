@@ -10,10 +10,11 @@ use roundtable_client::KeyErrorKind::Missed;
 use roundtable_client::channels::rules::MAX_MAILBOXES;
 use roundtable_client::internal::testing::{MS, Net, client_over, node};
 use roundtable_client::{Client, Error, KeyError, KeyErrorKind, Subscription};
-use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{NodeResponse, Request, Rpc, RpcError};
+use roundtable_net::Rpc;
+use roundtable_net::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_wire::{NodeResponse, Request, RpcError};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(8);

@@ -7,9 +7,9 @@ use super::lists::or_all;
 use super::{Taken, at_least, bulks, found, listed, number, several};
 use crate::redis::plan::{Plan, Slot};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Score};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Key, joined, strings};
+use roundtable_state_machine::collection::{Action, Score};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Key, joined, strings};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     read("sunion", -2, ALL_KEYS, combine),

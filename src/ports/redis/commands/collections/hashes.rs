@@ -5,9 +5,9 @@ use super::super::{Arguments, Command, ONE_KEY, Planned, read, write};
 use super::{counting, delete, exists, find, found, length, listed, number, one, pairs, random, scan};
 use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, When};
-use roundtable_core::state_machine::logged::Kind::Hash;
-use roundtable_core::state_machine::{Edits, joined};
+use roundtable_state_machine::collection::{Action, When};
+use roundtable_state_machine::logged::Kind::Hash;
+use roundtable_state_machine::{Edits, joined};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("hset", -4, ONE_KEY, set),

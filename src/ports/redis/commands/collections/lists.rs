@@ -7,9 +7,9 @@ use super::{
 };
 use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Span};
-use roundtable_core::state_machine::logged::Kind::List;
-use roundtable_core::state_machine::{Edits, integer, joined, strings};
+use roundtable_state_machine::collection::{Action, Span};
+use roundtable_state_machine::logged::Kind::List;
+use roundtable_state_machine::{Edits, integer, joined, strings};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("lpush", -3, ONE_KEY, push),

@@ -20,9 +20,9 @@ use crate::redis::failure::answer_to;
 use crate::redis::plan::{Awaited, BlockedOn, MAX_RANGE_BYTES, Plan, Slot, Update, memory_of};
 use crate::redis::reply::Reply;
 use roundtable_client::channels::glob;
-use roundtable_core::state_machine::collection::{Action, Fault, Returned, Score};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Edits, Key, integer, joined, strings};
+use roundtable_state_machine::collection::{Action, Fault, Returned, Score};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Edits, Key, integer, joined, strings};
 
 /// Most steps to compare the names of a page with a pattern: more would keep a processor busy for too long.
 const MAX_SCAN_STEPS: usize = 64 * 1024 * 1024;

@@ -4,9 +4,9 @@ use super::super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, read, w
 use super::{counting, listed, one, several};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Score, Span};
-use roundtable_core::state_machine::logged::Kind::SortedSet;
-use roundtable_core::state_machine::{Edits, integer};
+use roundtable_state_machine::collection::{Action, Score, Span};
+use roundtable_state_machine::logged::Kind::SortedSet;
+use roundtable_state_machine::{Edits, integer};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     read("zrange", -4, ONE_KEY, |it| range(it, None, false)),

@@ -7,9 +7,9 @@ use super::{
 };
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::Action;
-use roundtable_core::state_machine::joined;
-use roundtable_core::state_machine::logged::Kind::Set;
+use roundtable_state_machine::collection::Action;
+use roundtable_state_machine::joined;
+use roundtable_state_machine::logged::Kind::Set;
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("sadd", -3, ONE_KEY, |mut it| counting(it.key(), Set, Action::put(&joined(it.words)))),

@@ -7,9 +7,9 @@ use super::{
     scan,
 };
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Returned, Score, When};
-use roundtable_core::state_machine::logged::Kind::SortedSet;
-use roundtable_core::state_machine::{Key, push_string, strings};
+use roundtable_state_machine::collection::{Action, Returned, Score, When};
+use roundtable_state_machine::logged::Kind::SortedSet;
+use roundtable_state_machine::{Key, push_string, strings};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("zadd", -4, ONE_KEY, add),

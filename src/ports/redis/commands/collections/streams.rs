@@ -8,9 +8,9 @@ use super::lists::or_all;
 use super::{Taken, at_least, bulks, counting, length, one, several};
 use crate::redis::plan::{Awaited, BlockedOn, Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use roundtable_core::state_machine::collection::{Action, Head, NewId, Span, id_text, parse_id, split_id};
-use roundtable_core::state_machine::logged::Kind::Stream;
-use roundtable_core::state_machine::{Edits, integer, joined, strings};
+use roundtable_state_machine::collection::{Action, Head, NewId, Span, id_text, parse_id, split_id};
+use roundtable_state_machine::logged::Kind::Stream;
+use roundtable_state_machine::{Edits, integer, joined, strings};
 
 pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("xadd", -5, ONE_KEY, add),

@@ -96,7 +96,7 @@ fn with_long(words: &[&str], numbers: std::ops::Range<u32>) -> String {
 #[tokio::test]
 async fn a_collection_may_be_longer_than_a_message() {
     let net = Net::new();
-    let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = net.client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
     for (from, command) in (0..60).step_by(20).flat_map(|from| [(from, "rpush"), (from, "hset")]) {
         answers(&client, None, with_long(&[command, command], from..from + 20).as_bytes()).await;
     }
@@ -166,7 +166,7 @@ async fn no_element_is_lost_or_taken_twice_while_requests_and_answers_are() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_key_that_is_named_again_and_again_takes_no_more_memory_than_an_answer() {
-    let client = Net::new().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
     let long = "x".repeat(4000);
     let too_long = "-ERR the answer would be too long: ask for fewer elements";
     let lines = [

@@ -16,7 +16,7 @@ use libp2p::core::{Endpoint, Multiaddr};
 use libp2p::identity::Keypair;
 use libp2p::{noise, tcp, yamux};
 use roundtable::{NodeId, Ticket};
-use roundtable_core::wire::PROTOCOL_VERSION;
+use roundtable_wire::PROTOCOL_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;

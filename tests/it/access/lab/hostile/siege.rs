@@ -13,16 +13,16 @@ use roundtable::{
     BlockInfo, BlockRefusal, DatasetId, Format, Net, NodeId, Order, PartitionId, Rpc, Secret, SwarmId,
     SwarmState, Ticket, Version, WorkError,
 };
-use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::codec;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{JobId, ReplicaId};
-use roundtable_core::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotChunk};
-use roundtable_core::wire::{
+use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, Responder, Role, Unhandled};
+use roundtable_node::DEFAULT_PARTITIONS;
+use roundtable_wire::raft::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotChunk};
+use roundtable_wire::{
     BlockRequest, BlockResponse, Hello, InputRef, Message, Request, Response, RunRef, View, WorkRequest,
     WorkResponse,
 };
-use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, Responder, Role, Unhandled};
-use roundtable_node::DEFAULT_PARTITIONS;
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
@@ -508,16 +508,10 @@ fn is_refusal(response: &Response) -> bool {
     )
 }
 
-fn renewal() -> roundtable_core::wire::Renewal {
+fn renewal() -> roundtable_wire::Renewal {
     use roundtable::SessionId;
-    let origin =
-        roundtable_core::state_machine::Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
-    roundtable_core::wire::Renewal {
-        partition: PartitionId(0),
-        origin,
-        name: Vec::new(),
-        numbers: Vec::new(),
-    }
+    let origin = roundtable_state_machine::Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
+    roundtable_wire::Renewal { partition: PartitionId(0), origin, name: Vec::new(), numbers: Vec::new() }
 }
 
 fn group(partition: u32, from: u64, to: u64, body: Body) -> GroupMessage {

@@ -14,8 +14,8 @@ use crate::output::advice::quoted;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::jobs::Journal;
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::private;
+use roundtable_net::future::spawn_blocking;
 
 /// Most journals of a user's unfinished jobs.
 const MAX_JOURNALS: usize = 100;

@@ -28,10 +28,10 @@ use roundtable_client::jobs::{CommandInput, CommandJob, CommandNotice, Journal};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::{names, units, view};
 use roundtable_client::{JobError, JobProgress, JobSummary};
-use roundtable_core::batch::dataset::{DatasetSummary, Format};
-use roundtable_core::batch::table::{Converter, InputKind, Purpose};
-use roundtable_core::future::spawn_blocking;
+use roundtable_compute::table::{Converter, InputKind, Purpose};
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::text::Encoding;
+use roundtable_net::future::spawn_blocking;
 
 /// Notices that wait for standard error. Then the job waits.
 const WAITING_NOTICES: usize = 64;

@@ -10,7 +10,7 @@ use crate::commands::data::job::failed;
 use crate::commands::data::location::Location;
 use crate::output::exit::Failure;
 use roundtable_client::jobs::Journal;
-use roundtable_core::batch::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES};
+use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::DatasetId;
 use roundtable_core::text::Encoding;
 

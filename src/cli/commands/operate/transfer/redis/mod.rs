@@ -21,8 +21,8 @@ use super::queue::{Sink, SourceItem};
 use super::record::{Record, too_large};
 use super::writer::named;
 use crate::output::render::printable;
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Database, Key};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Database, Key};
 
 const MAX_PASSWORD_BYTES: usize = 4096;
 /// The keys of a page. The server holds all replies of a pipeline, so a page of more bytes makes the next one shorter.

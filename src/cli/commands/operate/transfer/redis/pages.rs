@@ -4,9 +4,9 @@ use std::io;
 
 use super::link::{RedisLink, ServerReply, no_redis};
 use crate::commands::operate::transfer::record::Record;
-use roundtable_core::state_machine::collection::{Head, Score, arrange, id_text, parse_id, split_id};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Key, joined};
+use roundtable_state_machine::collection::{Head, Score, arrange, id_text, parse_id, split_id};
+use roundtable_state_machine::logged::Kind;
+use roundtable_state_machine::{Key, joined};
 
 /// Elements of the first page, which is asked for together with those of many other keys, and of later pages.
 const FIRST_ELEMENTS: usize = 128;

@@ -9,11 +9,11 @@ use super::super::peers::Peer;
 use super::super::plan::Lack;
 use super::super::task::Lane;
 use super::Ledger;
-use crate::protocol::StrandedBlocks;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{BlockRefusal, CopyGroup, MAX_COPY_GROUPS, PeerBlocks};
+use roundtable_protocol::StrandedBlocks;
+use roundtable_wire::{BlockRefusal, CopyGroup, MAX_COPY_GROUPS, PeerBlocks};
 
 impl Ledger {
     /// Begins to bring the count up to date. Note the index and the situation first.

@@ -14,12 +14,12 @@ use super::peers::{Outdated, Peer, Peers, Polled, Situation};
 use super::plan::{Followed, Plan};
 use super::task::{CopyFailure, Lane, Outcome, Task};
 use roundtable_core::backoff::Backoff;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::storage::BlockIndex;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::BlockRefusal;
+use roundtable_storage::BlockIndex;
+use roundtable_wire::BlockRefusal;
 
 /// The pause of a kind of work after it has failed.
 const FAILURE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::super::fate::{Fate, Lookup};
 use super::super::task::{Chore, Lane, Task};
 use super::Ledger;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::state_machine::MAX_LISTED_DATASETS;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::MAX_ASKED_BLOCKS;
+use roundtable_state_machine::MAX_LISTED_DATASETS;
+use roundtable_wire::MAX_ASKED_BLOCKS;
 
 /// Routine checks of sealed datasets make at most one request in this time, on average.
 const ROUTINE_REQUEST_INTERVAL: Duration = Duration::from_secs(4);

@@ -21,16 +21,16 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::peers::Situation;
 use super::task::Task;
-use crate::protocol::Handover;
 use node::{Disk, Process};
 use roundtable_client::blocks::{Confirmation, Placement};
 use roundtable_client::health::blocks::BlockHealth;
 use roundtable_client::report::testing::{member, node, view};
-use roundtable_core::batch::dataset::{BlockId, UNSEALED_TTL};
+use roundtable_core::dataset::{BlockId, UNSEALED_TTL};
 use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::mutation::{Mutation, search};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_protocol::Handover;
+use roundtable_wire::{MemberView, SwarmView};
 
 const SEEDS: Range<u64> = 0..100;
 /// The events of a run, before its faults end.

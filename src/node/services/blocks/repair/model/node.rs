@@ -6,11 +6,11 @@ use super::super::ledger::Ledger;
 use super::super::peers::Situation;
 use super::super::task::{Outcome, Task};
 use crate::services::blocks::given_up::GivenUp;
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::DatasetId;
-use roundtable_core::storage::{BlockIndex, Flaw, Header, StoredBlock, StoredDataset};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{BlockCount, BlockRefusal, BlockState};
+use roundtable_storage::{BlockIndex, Flaw, Header, StoredBlock, StoredDataset};
+use roundtable_wire::{BlockCount, BlockRefusal, BlockState};
 
 /// Every block has this header.
 pub(super) const HEADER: Header = Header { length: 1, checksum: 7 };

@@ -9,7 +9,7 @@ use super::super::peers::Polled;
 use super::super::task::{Chore, CopyFailure, Outcome, Task};
 use super::World;
 use super::node::{HEADER, InFlight, name_of};
-use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
 
 impl World {

@@ -1,4 +1,0 @@
-//! Runs of the simulator.
-
-mod scenarios;
-mod whole_runs;

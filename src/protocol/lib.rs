@@ -1,0 +1,955 @@
+//! The whole node without I/O: links, messages, requests and time go in; messages, responses and events come out.
+//!
+//! [`Core`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
+//! ([`JoinedSwarm`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
+//! [`Core::poll_output`] until it returns `None`, and [`Core::handle_deadline`] at [`Core::next_deadline`].
+//!
+//! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
+
+#![forbid(unsafe_code)]
+// Unlike a plain `doc(hidden)`, this keeps `missing_docs` at work.
+#![cfg_attr(doc, doc(hidden))]
+
+pub mod disk_stalls;
+mod event;
+mod member;
+mod member_waits;
+mod older;
+mod same_name;
+mod swarm;
+mod warnings;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{Rng, RngExt, SeedableRng};
+
+pub use event::{MemberChange, NodeEvent};
+pub use same_name::{Creation, SealPurpose, Seeds};
+pub use swarm::{
+    Handover, JoinedSwarm, KnownMembers, Leaving, MemberNotes, PastMembers, RememberedMember, StoredBlocks,
+    StrandedBlocks, TakesData, WriteAdmission,
+};
+pub use warnings::WarningLimiter;
+
+use member_waits::MemberWaits;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
+use roundtable_core::level::Level;
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_replication::Stored;
+use roundtable_ring::{
+    DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount,
+};
+use roundtable_wire::{
+    Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
+    Request, RequestMetrics, Response, StorageStatus, SwarmState,
+};
+use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
+use swarm::{LastCopies, LeaveProgress};
+
+/// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
+/// They also carry the highest number that any partition has issued.
+/// The node looks for old seals and for an abandoned swarm as often.
+pub const HELLO_INTERVAL: Duration = Duration::from_secs(5);
+/// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
+const LEAP: u64 = 1 << 20;
+/// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
+const SECOND_WINDOW: Duration = Duration::from_secs(5);
+/// The most time for the handover after a client's request to stop. One of two voters needs about ten syncs in a row to
+/// give up its vote, and a disk that doesn't count as hanging may take seconds for each.
+pub const REQUESTED_STOP_LIMIT: Duration = Duration::from_secs(60);
+
+/// The configuration of a [`Core`].
+#[derive(Debug, Clone)]
+pub struct CoreConfig {
+    /// Name of the swarm.
+    pub name: String,
+    /// The node's own name, for people.
+    pub node_name: Option<roundtable_wire::NodeName>,
+    pub labels: Labels,
+    /// Which swarms the node may join.
+    pub seeds: Seeds,
+    /// Number of partitions, if this node creates the swarm.
+    pub partitions: PartitionCount,
+    /// Replicas of each partition, if this node creates the swarm.
+    pub replicas: ReplicaCount,
+    /// This node's share of the ring relative to others; 0: it holds no data, and creates no swarm.
+    pub weight: u32,
+    /// In which swarms this node takes a share of the data.
+    pub takes_data: TakesData,
+    /// Bytes of memory that its replicas may use.
+    pub memory_limit: u64,
+    /// Bytes of replicas that its container can hold, whatever that limit says.
+    pub container_limit: u64,
+    /// Whether the node creates a swarm if it finds none.
+    pub creation: Creation,
+    /// How long to look for a swarm before creating one.
+    pub discovery_window: Duration,
+    /// How long a dead member keeps its position on the ring. `None`: 30 s, or in memory until a successor joins.
+    pub replace_after: Option<Duration>,
+    /// Whether keys don't age while their partition is off.
+    pub ignores_time_off: bool,
+    pub slice_config: roundtable_replication::SliceConfig,
+    /// Where this node listens.
+    pub addresses: Vec<String>,
+    /// The ticket with which other nodes join.
+    pub ticket: Hidden<String>,
+    /// Whether the node keeps its data across a restart.
+    pub durable: bool,
+    /// Snapshots of more bytes are written beside the batches: [`DriverConfig::batch_snapshot_bytes`](roundtable_replication::DriverConfig::batch_snapshot_bytes).
+    pub batch_snapshot_bytes: usize,
+    /// The node's incarnation as a member: higher than any before a restart.
+    pub incarnation: u64,
+    /// The level of the binary: the latest, except in the simulator.
+    pub binary: Level,
+    /// The level of a swarm that this node creates alone: the latest, except in the simulator.
+    pub founding_level: Level,
+    /// The boot id of the machine's kernel, if it has one.
+    pub boot: Option<String>,
+    /// The zone, if the node names one.
+    pub zone: Option<DomainName>,
+}
+
+/// What a node resumes from after a restart.
+#[derive(Debug)]
+pub struct Resume {
+    pub swarm: SwarmId,
+    /// The number of partitions that it began with.
+    pub partitions: PartitionCount,
+    pub growth: Growth,
+    pub policy: PlacementPolicy,
+    pub level: Level,
+    /// Higher than any before the restart.
+    pub incarnation: u64,
+    pub members: Vec<RememberedMember>,
+    pub hosts: Hosts,
+    pub notes: MemberNotes,
+    pub stored: Stored,
+    /// Problems found on the disk, as text.
+    pub findings: Vec<String>,
+}
+
+/// What would be lost with a node's data of a swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HeldData {
+    /// No replica.
+    Nothing,
+    /// Votes, but no data.
+    EmptyReplicas,
+    /// Data, perhaps the last copy.
+    Data,
+}
+
+/// What the runtime or the simulator must do.
+#[derive(Debug)]
+pub enum Output {
+    /// Send a message over the link to a peer; it may be lost.
+    Send { to: NodeId, message: Message },
+    /// Persist that the node is in this swarm, before anything else of the swarm.
+    Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
+    /// Persist the swarm's level; report with [`Core::level_saved`]. If the disk is full, this output comes again.
+    SaveLevel(Level),
+    /// Link only with members of at least this level.
+    Require(Level),
+    /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
+    Abandon { left: bool, holds: HeldData },
+    /// Persist these members, to look for them after a restart.
+    Remember { members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes },
+    /// Keep this copy of a partition, which a recovery has replaced, before any later [`Output::Persist`].
+    SetAside(Box<roundtable_state_machine::LocalCopy>),
+    /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
+    Grown(Growth),
+    /// Persist the placement policy. Nothing waits for that: the other members know it, too.
+    SavePolicy(PlacementPolicy),
+    /// Persist these writes; report with [`Core::persisted`].
+    Persist { batch: u64, writes: Vec<roundtable_replication::Write> },
+    /// Write this snapshot without delaying the writes above; report with [`Core::saved`].
+    Save(roundtable_replication::LargeSnapshot),
+    /// This snapshot is not needed any more.
+    Discard(u64),
+    /// Answer a request.
+    Respond { request_id: u64, response: Response },
+    /// Forward a request, and answer with its response. A spare member is dialled first.
+    Forward { request_id: u64, to: NodeId, request: Box<Request> },
+    /// Ask a linked member for its status, and report with [`JoinedSwarm::note_disk_of`] whether it has a data directory.
+    AskForDisk { node: NodeId },
+    /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
+    AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
+    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Core::note_descent`].
+    AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
+    /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
+    SaveTwin(Option<roundtable_wire::Rival>),
+    /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
+    ShareAccess { node: NodeId },
+    /// Keep a link to this member.
+    Keep { node: NodeId, addresses: Vec<String> },
+    /// Keep no link to this member, but dial it for a request.
+    Spare { node: NodeId, addresses: Vec<String> },
+    /// Link with a spare member for a while. An existing link counts as used.
+    Dial { node: NodeId },
+    /// Send a message if no request has used the link lately.
+    SendIfUnused { to: NodeId, message: Message },
+    /// Close the link if no request has used it lately.
+    CloseIfUnused { node: NodeId },
+    /// Whether the link must soon end if the peer falls silent, even while no request uses it. A new link is watched.
+    Watch { node: NodeId, is_watched: bool },
+    /// Keep no links to this node.
+    Forget { node: NodeId },
+    /// Report an event to the application that runs the node.
+    Event(NodeEvent),
+    /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
+    /// break all seals; report with [`Core::attempt_ended`].
+    Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
+    /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
+    Left,
+}
+
+/// The stage of a node's life.
+#[derive(Debug)]
+enum Stage {
+    Searching(Box<SwarmSearch>),
+    Serving(Box<JoinedSwarm>),
+    Left,
+}
+
+/// A node without I/O.
+#[derive(Debug)]
+pub struct Core {
+    me: NodeId,
+    config: CoreConfig,
+    rng: StdRng,
+    started: Timestamp,
+    /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
+    peers: VecMap<NodeId, Option<Hello>>,
+    /// The level of the link with each of them.
+    link_levels: VecMap<NodeId, Level>,
+    stage: Stage,
+    /// Whether the swarm is not known to hold a key; see `same_name`.
+    empty: bool,
+    next_hello: Timestamp,
+    /// The peers whose hello waits for a ping: see [`Core::repeat_hellos`].
+    unrepeated: BTreeSet<NodeId>,
+    /// Whether the last check found that all other members left without handing over data.
+    deserted: bool,
+    same_name: SameName,
+    /// The directory of a stopped node that keeps this node from creating its first swarm.
+    namesake: Option<PathBuf>,
+    member_waits: MemberWaits,
+    /// After a client's request to stop: when the node stops even if it has not handed over.
+    stop_by: Option<Timestamp>,
+    /// The last reported date, in milliseconds of Unix time.
+    unix_ms: u64,
+    /// The nodes that are shut out for good.
+    expelled: BTreeSet<NodeId>,
+    /// The last reported status of the disk.
+    storage: Option<StorageStatus>,
+    /// The last reported counts.
+    requests: Vec<RequestMetrics>,
+    jobs: Vec<JobMetrics>,
+    outputs: VecDeque<Output>,
+}
+
+impl Core {
+    /// A node that looks for a swarm or, with `resume`, returns to its previous one.
+    pub fn new(
+        me: NodeId,
+        mut config: CoreConfig,
+        resume: Option<Resume>,
+        seed: u64,
+        now: Timestamp,
+    ) -> Self {
+        if config.weight == 0 {
+            config.creation = Creation::Never;
+        }
+        let mut search = SwarmSearch::by_rule(me, config.creation, config.discovery_window, now);
+        search.seeds = config.seeds.clone();
+        let mut core = Self {
+            me,
+            config,
+            rng: StdRng::seed_from_u64(seed),
+            started: now,
+            peers: VecMap::new(),
+            link_levels: VecMap::new(),
+            stage: Stage::Searching(Box::new(search)),
+            empty: true,
+            next_hello: now + HELLO_INTERVAL,
+            unrepeated: BTreeSet::new(),
+            deserted: false,
+            same_name: SameName::new(now),
+            namesake: None,
+            member_waits: MemberWaits::default(),
+            stop_by: None,
+            unix_ms: 0,
+            expelled: BTreeSet::new(),
+            storage: None,
+            requests: Vec::new(),
+            jobs: Vec::new(),
+            outputs: VecDeque::new(),
+        };
+        match resume {
+            Some(resume) => core.resume(resume, now),
+            None => core.outputs.push_back(Output::Event(NodeEvent::Looking)),
+        }
+        core
+    }
+
+    fn resume(&mut self, resume: Resume, now: Timestamp) {
+        let Resume {
+            swarm: id,
+            partitions,
+            growth,
+            policy,
+            level,
+            incarnation,
+            members,
+            hosts,
+            notes,
+            stored,
+            findings,
+        } = resume;
+        self.config.incarnation = incarnation;
+        let mut swarm = self.new_swarm(id, partitions, level, now);
+        for finding in findings {
+            self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
+        }
+        swarm.resume_hosts(hosts, notes);
+        swarm.choose_weight(TakesData::Always, self.config.weight, now);
+        swarm.resume(members, growth, stored, now);
+        swarm.hear_policy(&policy, now);
+        self.outputs.push_back(Output::Event(NodeEvent::Resumed(id)));
+        self.serve(swarm, now);
+    }
+
+    /// Whether the node may create the swarm: not while another node on this machine does. Holds until it is in one.
+    pub fn set_may_create(&mut self, may_create: bool) {
+        if let Stage::Searching(search) = &mut self.stage
+            && self.config.creation == Creation::WhenAllowed
+            && search.may_create() != may_create
+        {
+            search.set_may_create(may_create);
+            self.say_hello();
+        }
+    }
+
+    /// A stopped node has the data of a swarm with this name in this directory. So this node ends if it would create one.
+    pub fn set_namesake(&mut self, directory: Option<PathBuf>) {
+        self.namesake = directory;
+    }
+
+    /// A node has answered at an address that the user gave.
+    pub fn reached(&mut self, node: NodeId) {
+        self.config.seeds.add_node(node);
+        if let Stage::Searching(search) = &mut self.stage {
+            search.seeds.add_node(node);
+        }
+    }
+
+    /// Whether the node has no swarm, and gets one only from a member.
+    pub fn needs_member(&self) -> bool {
+        matches!(self.stage, Stage::Searching(_)) && self.config.creation == Creation::Never
+    }
+
+    /// While the node has no swarm, asks whether the network is about to report a node, beside so many linked ones.
+    pub fn note_untried(&mut self, has_untried: impl FnOnce(usize) -> bool) {
+        if let Stage::Searching(search) = &mut self.stage {
+            search.has_untried = has_untried(self.peers.len());
+        }
+    }
+
+    /// The machine of a node has refused a connection. The other members hear of it, if it is evidence of a crash.
+    pub fn port_closed(&mut self, node: NodeId, now: Timestamp) {
+        let Stage::Serving(ours) = &mut self.stage else { return };
+        if ours.port_closed(self.me, node, now) {
+            let swarm = ours.id();
+            for to in self.linked_members(swarm) {
+                self.outputs.push_back(Output::Send { to, message: Message::PortClosed { swarm, node } });
+            }
+        }
+    }
+
+    /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
+    pub fn answered(&mut self, node: NodeId, now: Timestamp) {
+        if let Stage::Searching(search) = &mut self.stage {
+            search.answered(node, now);
+        }
+    }
+
+    /// The connection to a node did not become a link.
+    pub fn not_linked(&mut self, node: NodeId, now: Timestamp) {
+        match &mut self.stage {
+            Stage::Searching(search) => search.not_linked(node),
+            Stage::Serving(swarm) => swarm.not_linked(node, now),
+            Stage::Left => {}
+        }
+    }
+
+    /// A node answered, but didn't let this node in; `report` says so. `is_proven`: it has the swarm's name and secret.
+    pub fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp, report: NodeEvent) {
+        if let Stage::Searching(search) = &mut self.stage
+            && search.found_busy(node, is_proven, now)
+        {
+            self.outputs.push_back(Output::Event(report));
+        }
+    }
+
+    /// A link to another node is up.
+    pub fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
+        self.peers.insert(node, None);
+        self.link_levels.insert(node, level);
+        self.same_name.link_up(node);
+        if let Stage::Searching(search) = &mut self.stage {
+            search.peer_up(node, now);
+        }
+        self.tell_stranger_of_outage(node, now);
+        let hello = Message::Hello(self.hello());
+        self.outputs.push_back(Output::Send { to: node, message: hello });
+    }
+
+    /// The link to another node is gone.
+    pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
+        self.link_levels.remove(&node);
+        self.unrepeated.remove(&node);
+        if self.peers.remove(&node).is_none() {
+            return;
+        }
+        match &mut self.stage {
+            Stage::Searching(search) => search.peer_down(node),
+            Stage::Serving(swarm) => swarm.link_down(node, now),
+            Stage::Left => {}
+        }
+    }
+
+    /// A message from a linked node. Messages from clients and from other swarms are dropped.
+    pub fn message(&mut self, from: NodeId, message: Message, now: Timestamp) {
+        let Some(hello) = self.peers.get(&from) else { return };
+        let their_swarm = hello.as_ref().and_then(Hello::swarm);
+        let message = match message {
+            Message::Hello(hello) => return self.hello_from(from, hello, now),
+            Message::Dissolved { from: ours, into } if Some(ours) == self.swarm_id() => {
+                return self.hear_of_dissolving(from, into, now);
+            }
+            // Before a hello, it says that the peer is cut off. That concerns only a new node.
+            Message::OtherSwarm { size, .. } if hello.is_none() => {
+                if let (SwarmSize::CutOff, Stage::Searching(search)) = (SwarmSize::of(size), &mut self.stage)
+                {
+                    search.note_cut_off(from);
+                }
+                return;
+            }
+            Message::OtherSwarm { swarm, size, host } => {
+                return self.hear_of_swarm(SwarmReport { from, swarm, size: SwarmSize::of(size), host }, now);
+            }
+            message => message,
+        };
+        let Stage::Serving(swarm) = &mut self.stage else { return };
+        if their_swarm == Some(swarm.id()) {
+            swarm.receive(from, message, now);
+        }
+    }
+
+    /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same request id follows.
+    pub fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
+        let response = match *request {
+            Request::Node(NodeRequest::ListMembers(ListMembers { known: Some(known) })) => {
+                let Err(refusal) = self.member_waits.add(request_id, known, now) else { return };
+                Response::Refused(refusal)
+            }
+            Request::Node(request) => request.answer(self, now),
+            _ if let Some(why) = self.refusal_of(&request, now) => {
+                Response::Refused(Refusal::BadRequest(why))
+            }
+            _ => match &mut self.stage {
+                Stage::Serving(swarm) => return swarm.request(request_id, request, now),
+                Stage::Searching(_) | Stage::Left => Response::Refused(Refusal::NotServing),
+            },
+        };
+        self.outputs.push_back(Output::Respond { request_id, response });
+    }
+
+    /// Hands over everything and leaves, because the process ends. [`Output::Left`] follows when that is done.
+    pub fn leave(&mut self, now: Timestamp) {
+        self.leave_with(LastCopies::End, now);
+    }
+
+    fn leave_with(&mut self, last_copies: LastCopies, now: Timestamp) {
+        match &mut self.stage {
+            Stage::Serving(swarm) => swarm.leave(last_copies, now),
+            Stage::Searching(_) => self.left(HeldData::Nothing),
+            Stage::Left => {}
+        }
+    }
+
+    /// All batches of [`Output::Persist`] up to this one are on the disk, which took up to `longest_sync` for each.
+    pub fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.persisted(batch, longest_sync, now);
+        }
+    }
+
+    /// The level of an [`Output::SaveLevel`] is on the disk, or the node has none.
+    pub fn level_saved(&mut self, level: Level, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.level_saved(level, now);
+        }
+        self.shut_out_older();
+    }
+
+    /// The snapshot of an [`Output::Save`] is on the disk.
+    pub fn saved(&mut self, id: u64, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.saved(id, now);
+        }
+    }
+
+    /// The disk is full, or has free space again.
+    pub fn set_full(&mut self, full: bool) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_full(full);
+        }
+        let event = if full { NodeEvent::StorageFull } else { NodeEvent::StorageNotFull };
+        self.outputs.push_back(Output::Event(event));
+    }
+
+    /// The disk has stalled, or works again.
+    pub fn set_stalled(&mut self, stalled: bool) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_stalled(stalled);
+        }
+    }
+
+    /// Whether the disk has stalled, and not because it is full.
+    fn disk_hangs(&self) -> bool {
+        matches!(&self.stage, Stage::Serving(swarm) if swarm.disk_hangs())
+    }
+
+    /// Sets the memory limit of the replicas.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn set_memory_limit(&mut self, bytes: u64) {
+        self.config.memory_limit = bytes;
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_memory_limit(bytes);
+        }
+    }
+
+    /// Sets the wall clock's time, in milliseconds of Unix time. Needed at the start, before each deadline, and before a request to
+    /// recover.
+    pub fn note_date(&mut self, unix_ms: u64, now: Timestamp) {
+        self.unix_ms = unix_ms;
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.note_date(unix_ms, now);
+        }
+    }
+
+    /// The store needs a snapshot of a partition, to truncate its log.
+    pub fn persist_snapshot(&mut self, partition: PartitionId) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.persist_snapshot(partition);
+        }
+    }
+
+    /// Sets the status of the disk, for [`Status`](roundtable_wire::Status).
+    pub fn note_storage(&mut self, status: StorageStatus) {
+        self.storage = Some(status);
+    }
+
+    /// Sets the counts of requests and jobs, for [`Metrics`](roundtable_wire::Metrics).
+    pub fn note_counts(&mut self, requests: Vec<RequestMetrics>, jobs: Vec<JobMetrics>) {
+        self.requests = requests;
+        self.jobs = jobs;
+    }
+
+    /// Hands over all leaderships, because this node is about to stop; [`Core::has_handed_over`] tells when that is
+    /// done.
+    pub fn hand_over(&mut self, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.hand_over(now);
+        }
+    }
+
+    /// The node stops after its next outputs. They save what it knows as committed, for stale reads after its restart.
+    pub fn save_commits(&mut self, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.save_commits(now);
+        }
+    }
+
+    /// Whether this node has no leadership and no vote that another node could take over.
+    pub fn has_handed_over(&self) -> bool {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.has_handed_over(),
+            Stage::Searching(_) | Stage::Left => true,
+        }
+    }
+
+    /// Whether a requested stop need not wait any longer. A full disk may never store the handover, and its operator may
+    /// be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
+    fn is_ready_to_stop(&self) -> bool {
+        matches!(&self.stage, Stage::Serving(swarm) if swarm.is_disk_full()) || self.has_handed_over()
+    }
+
+    /// Whether this listening address is already known.
+    pub fn listens_at(&self, address: &str) -> bool {
+        self.config.addresses.iter().any(|known| known == address)
+    }
+
+    /// These nodes are shut out for good: no group waits for them.
+    pub fn set_expelled(&mut self, expelled: &BTreeSet<NodeId>) {
+        self.expelled.clone_from(expelled);
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_expelled(expelled.clone());
+        }
+    }
+
+    /// The node's ticket has changed.
+    pub fn set_ticket(&mut self, ticket: Hidden<String>) {
+        self.config.ticket = ticket;
+    }
+
+    /// The node's listening addresses have changed.
+    pub fn set_addresses(&mut self, addresses: Vec<String>, now: Timestamp) {
+        if self.config.addresses == addresses {
+            return;
+        }
+        self.config.addresses.clone_from(&addresses);
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_addresses(addresses, now);
+        }
+        self.say_hello();
+    }
+
+    /// Does what is due.
+    pub fn handle_deadline(&mut self, now: Timestamp) {
+        if self.next_hello <= now {
+            self.next_hello = now + HELLO_INTERVAL;
+            if let Stage::Serving(swarm) = &mut self.stage {
+                swarm.tidy_up(now);
+            }
+            self.repeat_hellos();
+            self.look_at_other_swarms(now);
+            self.look_for_desertion(now);
+        }
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.handle_deadline(now);
+        }
+        if self.member_waits.next_deadline() <= now {
+            let list = self.members(now);
+            self.member_waits.look(&list, &mut self.outputs, now);
+        }
+    }
+
+    /// When [`Core::handle_deadline`] is due.
+    pub fn next_deadline(&self, now: Timestamp) -> Timestamp {
+        let of_stage = match &self.stage {
+            Stage::Searching(search) => match search.decide(now) {
+                SearchDecision::Wait(until) => until.min(self.next_hello),
+                SearchDecision::Create | SearchDecision::Join { .. } => now,
+            },
+            Stage::Serving(swarm) => swarm.next_deadline().min(self.dissolving_due()).min(self.next_hello),
+            Stage::Left => Timestamp::NEVER,
+        };
+        of_stage.min(self.member_waits.next_deadline()).min(self.stop_by.unwrap_or(Timestamp::NEVER))
+    }
+
+    /// The next output; `None`: wait for an input.
+    pub fn poll_output(&mut self, now: Timestamp) -> Option<Output> {
+        loop {
+            if self.outputs.is_empty() {
+                self.advance(now);
+            }
+            let mut output = self.outputs.pop_front()?;
+            if let Output::Send { to, message } = &mut output
+                && !self.fit(*to, message)
+            {
+                continue;
+            }
+            if let Output::Send { to, message: Message::Ping { .. } } = output
+                && self.unrepeated.remove(&to)
+            {
+                self.repeat_hello(to);
+            }
+            return Some(output);
+        }
+    }
+
+    /// The id of the node's swarm, if it has one.
+    pub fn swarm_id(&self) -> Option<SwarmId> {
+        match &self.stage {
+            Stage::Serving(swarm) => Some(swarm.id()),
+            Stage::Searching(_) | Stage::Left => None,
+        }
+    }
+
+    /// The id of the node's swarm, once the node has also chosen its weight there.
+    pub fn joined_swarm(&self) -> Option<SwarmId> {
+        match &self.stage {
+            Stage::Serving(swarm) if !swarm.is_undecided() => Some(swarm.id()),
+            _ => None,
+        }
+    }
+
+    /// The replicas that this node holds.
+    pub fn replicas(&self) -> Vec<PartitionStatus> {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.status(),
+            Stage::Searching(_) | Stage::Left => Vec::new(),
+        }
+    }
+
+    /// The swarm that this node serves in.
+    pub fn serving(&mut self) -> Option<&mut JoinedSwarm> {
+        match &mut self.stage {
+            Stage::Serving(swarm) => Some(swarm),
+            Stage::Searching(_) | Stage::Left => None,
+        }
+    }
+
+    fn advance(&mut self, now: Timestamp) {
+        if let Stage::Searching(search) = &mut self.stage
+            && let Some((met, expected)) = search.count(now)
+        {
+            self.outputs.push_back(Output::Event(NodeEvent::Expecting { met, expected }));
+            self.say_hello();
+        }
+        match &mut self.stage {
+            Stage::Searching(_) if self.config.creation == Creation::AtOnce => self.create(now),
+            Stage::Searching(search) => match search.decide(now) {
+                SearchDecision::Wait(_) => {}
+                SearchDecision::Create => self.create(now),
+                SearchDecision::Join { swarm, partitions } => self.join(swarm, partitions, now),
+            },
+            Stage::Serving(swarm) => match swarm.poll(&mut self.outputs, now) {
+                LeaveProgress::Member => self.consider_dissolving(now),
+                LeaveProgress::Left => {
+                    let holds = swarm.holds();
+                    self.left(holds);
+                }
+                LeaveProgress::Ended => {
+                    self.stage = Stage::Left;
+                    self.outputs.push_back(Output::Left);
+                }
+            },
+            Stage::Left => {}
+        }
+        if self.stop_by.is_some_and(|limit| limit <= now || self.is_ready_to_stop()) {
+            self.stop_by = None;
+            self.outputs.push_back(Output::Event(NodeEvent::Stopping));
+        }
+    }
+
+    fn create(&mut self, now: Timestamp) {
+        if let Some(directory) = self.namesake.take() {
+            self.stage = Stage::Left;
+            return self.outputs.push_back(Output::Event(NodeEvent::NotCreated { directory }));
+        }
+        let id = if self.config.durable { SwarmId::new } else { SwarmId::in_memory }(self.rng.random());
+        let id = id.dated(self.unix_ms);
+        let level = self.common_level();
+        let mut swarm = self.new_swarm(id, self.config.partitions, level, now);
+        swarm.note_date(self.unix_ms, now);
+        swarm.create(now);
+        if self.config.replicas != ReplicaCount::default()
+            && let Err(refusal) = swarm.change_policy(PolicyChange::Replicas(self.config.replicas), now)
+        {
+            tracing::warn!(%refusal, "the new swarm keeps 3 replicas");
+        }
+        self.begin(id, self.config.partitions, level);
+        self.outputs.push_back(Output::Event(NodeEvent::Created(id)));
+        self.serve(swarm, now);
+    }
+
+    fn begin(&mut self, swarm: SwarmId, partitions: PartitionCount, level: Level) {
+        if self.config.durable {
+            self.outputs.push_back(Output::Begin { swarm, partitions, level });
+        }
+    }
+
+    fn abandon(&mut self, left: bool, holds: HeldData) {
+        if self.config.durable {
+            self.outputs.push_back(Output::Abandon { left, holds });
+        }
+    }
+
+    fn join(&mut self, id: SwarmId, partitions: PartitionCount, now: Timestamp) {
+        // Begin at level 1; the members will report the swarm's real level.
+        let mut swarm = self.new_swarm(id, partitions, Level::ONE, now);
+        swarm.choose_weight(self.config.takes_data, self.config.weight, now);
+        self.begin(id, partitions, Level::ONE);
+        self.outputs.push_back(Output::Event(NodeEvent::Joined(id)));
+        self.serve(swarm, now);
+    }
+
+    fn new_swarm(
+        &mut self,
+        id: SwarmId,
+        partitions: PartitionCount,
+        level: Level,
+        now: Timestamp,
+    ) -> Box<JoinedSwarm> {
+        Box::new(JoinedSwarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
+    }
+
+    fn serve(&mut self, mut swarm: Box<JoinedSwarm>, now: Timestamp) {
+        swarm.set_expelled(self.expelled.clone());
+        let id = swarm.id();
+        if self.config.creation == Creation::AtOnce {
+            self.config.creation = Creation::WhenAllowed;
+        }
+        self.stage = Stage::Serving(swarm);
+        self.namesake = None;
+        self.empty = true;
+        self.say_hello();
+        let members = self.linked_members(id);
+        if let Stage::Serving(swarm) = &mut self.stage {
+            for node in members {
+                swarm.link_up(node, now);
+                self.outputs.push_back(Output::ShareAccess { node });
+            }
+        }
+        self.look_for_copies(now);
+    }
+
+    fn hello_from(&mut self, from: NodeId, mut hello: Hello, now: Timestamp) {
+        self.same_name.note_hello();
+        let is_older = self.is_older(from);
+        // An older node's swarm can't dissolve into this one.
+        hello.empty &= !is_older;
+        let Some(last) = self.peers.get_mut(&from) else { return };
+        let before = last.as_ref().and_then(Hello::swarm);
+        let after = hello.swarm();
+        if let Some((old, into)) = after.and_then(|old| Some((old, self.same_name.dissolved_into(old)?))) {
+            let message = Message::Dissolved { from: old, into };
+            self.outputs.push_back(Output::Send { to: from, message });
+            return;
+        }
+        *last = Some(hello.clone());
+        if before != after && after.is_some() && after != self.swarm_id() {
+            self.ask_for_descents();
+            self.look_for_copies(now);
+        }
+        if is_older {
+            return self.shut_out_older();
+        }
+        if let Stage::Serving(swarm) = &mut self.stage
+            && after == Some(swarm.id())
+        {
+            let has_leapt = swarm.is_sparse() && hello.issued.0.saturating_sub(swarm.issued().0) > LEAP;
+            swarm.note_issued(hello.issued);
+            if has_leapt {
+                self.say_hello();
+            }
+        }
+        match &mut self.stage {
+            Stage::Searching(search) => search.hello(from, hello, now),
+            Stage::Serving(swarm) if before != after => {
+                if after == Some(swarm.id()) {
+                    swarm.link_up(from, now);
+                    self.outputs.push_back(Output::ShareAccess { node: from });
+                } else if before == Some(swarm.id()) {
+                    swarm.link_down(from, now);
+                }
+            }
+            Stage::Serving(_) | Stage::Left => {}
+        }
+    }
+
+    /// Looks for a new swarm if all other members have left: a node that joined while the last one was leaving got no
+    /// data.
+    fn look_for_desertion(&mut self, now: Timestamp) {
+        let Stage::Serving(swarm) = &self.stage else { return };
+        let deserted = swarm.is_deserted();
+        if std::mem::replace(&mut self.deserted, deserted) && deserted {
+            if !swarm.members().takes_data() && !swarm.is_undecided() {
+                // This node's application expects the data of others, not a new and empty swarm.
+                self.config.creation = Creation::Never;
+            }
+            self.search(HeldData::Nothing, now);
+            self.outputs.push_back(Output::Event(NodeEvent::Looking));
+        }
+    }
+
+    /// Starts a new search for a swarm.
+    fn search(&mut self, holds: HeldData, now: Timestamp) {
+        self.abandon(false, holds);
+        self.outputs.push_back(Output::Require(Level::FLOOR));
+        let window = self.config.discovery_window.max(SECOND_WINDOW);
+        let mut search = SwarmSearch::by_rule(self.me, self.config.creation, window, now);
+        search.seeds = self.config.seeds.clone();
+        for (node, hello) in &self.peers {
+            search.peer_up(*node, now);
+            if let Some(hello) = hello {
+                search.hello(*node, hello.clone(), now);
+            }
+        }
+        self.stage = Stage::Searching(Box::new(search));
+        self.empty = true;
+        self.deserted = false;
+        self.same_name.forget_own_swarm(now);
+        self.say_hello();
+    }
+
+    fn left(&mut self, holds: HeldData) {
+        self.stage = Stage::Left;
+        self.abandon(true, holds);
+        self.outputs.push_back(Output::Event(NodeEvent::Left));
+        self.outputs.push_back(Output::Left);
+    }
+
+    fn hello(&self) -> Hello {
+        let state = match &self.stage {
+            Stage::Searching(_) if self.config.weight == 0 => SwarmState::Client,
+            Stage::Searching(search) => SwarmState::Searching { joining: !search.may_create() },
+            // Other nodes must not wait for this node to create a swarm.
+            Stage::Left => SwarmState::Searching { joining: true },
+            Stage::Serving(swarm) => SwarmState::Created { swarm: swarm.id(), partitions: swarm.base() },
+        };
+        let issued = match &self.stage {
+            Stage::Serving(swarm) => swarm.issued(),
+            Stage::Searching(_) | Stage::Left => Version(0),
+        };
+        Hello { state, empty: self.empty, issued }
+    }
+
+    fn say_hello(&mut self) {
+        let hello = self.hello();
+        for node in self.peers.keys() {
+            self.outputs.push_back(Output::Send { to: *node, message: Message::Hello(hello.clone()) });
+        }
+    }
+
+    /// Repeats the hello to all peers. It waits for a packet that goes anyway, if there will be one soon: that of a ping.
+    /// If none has come since the last round, it goes alone.
+    fn repeat_hellos(&mut self) {
+        for node in self.peers.keys().copied().collect::<Vec<_>>() {
+            let may_wait = self.serving().is_some_and(|swarm| swarm.exchanges_pings(node));
+            if !(may_wait && self.unrepeated.insert(node)) {
+                self.repeat_hello(node);
+            }
+        }
+    }
+
+    fn repeat_hello(&mut self, to: NodeId) {
+        self.outputs.push_back(Output::Send { to, message: Message::Hello(self.hello()) });
+        if let Some(swarm) = self.serving() {
+            swarm.repeat_to(to);
+        }
+    }
+
+    /// Whether a peer is in this node's swarm; `None`: it has no link, or has not said hello.
+    pub fn shares_swarm_with(&self, node: NodeId) -> Option<bool> {
+        let theirs = self.peers.get(&node)?.as_ref()?.swarm();
+        Some(theirs.is_some() && theirs == self.swarm_id())
+    }
+
+    /// The linked members of a swarm.
+    fn linked_members(&self, swarm: SwarmId) -> Vec<NodeId> {
+        self.peers
+            .iter()
+            .filter(|(_, hello)| hello.as_ref().and_then(Hello::swarm) == Some(swarm))
+            .map(|(node, _)| *node)
+            .collect()
+    }
+}

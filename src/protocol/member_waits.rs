@@ -1,0 +1,67 @@
+//! Requests that wait for a change of the members.
+//!
+//! The list follows from gossip, hosts, profiles and time. So the node looks at the result, once for all that wait.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::Output;
+use roundtable_core::time::Timestamp;
+use roundtable_wire::{ListMembers, MemberList, NodeResponse, Refusal, Response};
+
+/// Time between two looks at the members, while any request waits.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The most requests that wait, per node.
+const MAX_WAITS: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct MemberWaits {
+    waits: Vec<MemberWait>,
+    next_look: Timestamp,
+}
+
+#[derive(Debug)]
+struct MemberWait {
+    request_id: u64,
+    /// The checksum of the caller's list.
+    known: u64,
+    until: Timestamp,
+}
+
+impl MemberWaits {
+    pub(super) fn add(&mut self, request_id: u64, known: u64, now: Timestamp) -> Result<(), Refusal> {
+        if self.waits.len() >= MAX_WAITS {
+            return Err(Refusal::Overloaded);
+        }
+        self.waits.push(MemberWait { request_id, known, until: now + ListMembers::WAIT });
+        self.next_look = self.next_look.max(now);
+        Ok(())
+    }
+
+    pub(super) fn next_deadline(&self) -> Timestamp {
+        if self.waits.is_empty() { Timestamp::NEVER } else { self.next_look }
+    }
+
+    /// Answers the requests that know another list, or have waited long enough.
+    pub(super) fn look(
+        &mut self,
+        list: &Result<MemberList, Refusal>,
+        outputs: &mut VecDeque<Output>,
+        now: Timestamp,
+    ) {
+        self.next_look = now + LOOK_INTERVAL;
+        let checksum = list.as_ref().ok().map(MemberList::checksum);
+        self.waits.retain(|wait| {
+            let response = match list {
+                Err(refusal) => Response::Refused(refusal.clone()),
+                Ok(list) if checksum != Some(wait.known) => {
+                    Response::Node(NodeResponse::ListMembers(list.clone()))
+                }
+                Ok(_) if wait.until <= now => Response::Unchanged,
+                Ok(_) => return true,
+            };
+            outputs.push_back(Output::Respond { request_id: wait.request_id, response });
+            false
+        });
+    }
+}

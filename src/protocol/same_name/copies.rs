@@ -1,0 +1,108 @@
+//! What a node does beside a *copy* of its swarm: another swarm that was restored from its backup.
+//!
+//! To a node without a quorum, a disaster looks like an outage during a drill. So it never moves to the copy: it stays,
+//! and tells the operator. But its swarm may be lost for good, so it reports no members to the copy,
+//! and lets new nodes look for a swarm with a quorum first.
+
+use std::net::IpAddr;
+
+use super::{Seeds, SwarmReport, SwarmSize};
+use crate::{Core, HeldData, Output, Stage};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_wire::{Member as _, Message, Rival, RivalKind};
+use tracing::warn;
+
+/// What a linked swarm is to this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Relation {
+    /// It has not answered yet. Its last report waits, because the advice depends on the answer.
+    Unknown(Option<SwarmReport>),
+    /// It is no copy of this swarm, or not yet.
+    Unrelated,
+    Copy {
+        host: Option<IpAddr>,
+        /// As it last reported it.
+        size: SwarmSize,
+        /// Whether this node was cut off when it last warned of the copy.
+        was_cut_off: bool,
+    },
+}
+
+impl Core {
+    pub(super) fn is_cut_off(&self, now: Timestamp) -> bool {
+        self.view(now).is_ok_and(|view| view.is_cut_off(|_| false))
+    }
+
+    /// Warns of the linked copies, and asks the other linked swarms whether they have become one.
+    pub(crate) fn look_for_copies(&mut self, now: Timestamp) {
+        let Some(ours) = self.swarm_id() else { return };
+        let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
+        let others: VecMap<SwarmId, NodeId> = linked.filter(|(swarm, _)| *swarm != ours).collect();
+        self.same_name.relations.retain(|swarm, _| others.contains_key(swarm));
+        for (theirs, node) in others {
+            match self.same_name.relations.entry(theirs).or_insert(Relation::Unknown(None)) {
+                Relation::Copy { .. } => self.warn_of_copy(theirs, now),
+                _ => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
+            }
+        }
+    }
+
+    /// The answer to [`Output::AskForOrigin`], from a node at `host`.
+    pub fn note_origin(&mut self, theirs: SwarmId, is_copy: bool, host: Option<IpAddr>, now: Timestamp) {
+        let Some(relation) = self.same_name.relations.get_mut(&theirs) else { return };
+        let waiting = match *relation {
+            Relation::Copy { .. } => return,
+            Relation::Unknown(report) => report,
+            Relation::Unrelated => None,
+        };
+        *relation = if is_copy {
+            Relation::Copy { host, size: SwarmSize::Unreported, was_cut_off: false }
+        } else {
+            Relation::Unrelated
+        };
+        if let Some(report) = waiting {
+            self.hear_of_swarm(report, now);
+        }
+        self.warn_of_copy(theirs, now);
+    }
+
+    /// Does nothing unless that swarm is a copy.
+    fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
+        let Some(&Relation::Copy { host, size, was_cut_off }) = self.same_name.relations.get(&theirs) else {
+            return;
+        };
+        let is_cut_off = self.is_cut_off(now);
+        self.same_name.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
+        self.same_name.rivals.forget(RivalKind::Swarm(theirs));
+        if is_cut_off && !was_cut_off {
+            warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
+            // The advice has changed, so the copy is news again.
+            self.same_name.rivals.forget(RivalKind::COPY);
+        }
+        if planted(Mutation::MemberMovesToCopy) && is_cut_off && was_cut_off && self.config.weight == 0 {
+            self.config.seeds = Seeds::given([theirs].into(), false, now);
+            return self.search(HeldData::Nothing, now);
+        }
+        let prevails = self.is_outranked_by(theirs, size, now);
+        self.note_rival(Rival { kind: RivalKind::COPY, host, prevails }, None, now);
+    }
+
+    /// Whether a linked swarm is a copy of this one, or has not said yet.
+    pub(super) fn may_be_copy(&self, theirs: SwarmId) -> bool {
+        self.same_name.relations.get(&theirs) != Some(&Relation::Unrelated)
+    }
+
+    /// If this node is cut off, tells a peer that is no member, as a report of a swarm without members. That must precede
+    /// the first hello, at which a new node would join.
+    pub(crate) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
+        let Stage::Serving(swarm) = &self.stage else { return };
+        if !swarm.members().knows(to) && self.is_cut_off(now) {
+            let message =
+                Message::OtherSwarm { swarm: swarm.id(), size: SwarmSize::CutOff.count(), host: None };
+            self.outputs.push_back(Output::Send { to, message });
+        }
+    }
+}

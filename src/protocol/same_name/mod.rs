@@ -1,0 +1,117 @@
+//! The rules for swarms of one name: which one a node joins, which one prevails, and where members and clients go.
+//!
+//! **Problem.** Nodes find each other by the swarm's name, so a slip, a late meeting or a restore can bring two swarms
+//! together. Each has its own keys and locks, and nothing can merge them. A member or client that changes sides while its
+//! swarm may still serve splits the writes, and gives a lock two holders.
+//!
+//! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all other
+//! members have left for good. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the node is
+//! unready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks: see `rivals`.
+//!
+//! | a node meets | who prevails | members | clients | rules |
+//! |---|---|---|---|---|
+//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that answers and that its ticket allows | `search`, `seeds` |
+//! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate `node` |
+//! | a second swarm, and both have data | the swarm with more members with data, then the older swarm | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `second_swarms` |
+//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also those without data | stay while a member of the original answers. A client that has dialled them all in vain follows the copy | `copies` |
+//! | a swarm with a newer secret, which refuses the node | that swarm, unless the node's own swarm is not cut off and doesn't know the node that refuses | stay. A node without a swarm creates none | stay | `rivals` |
+//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process; never a process that has given way before | the other process saves that it has given way, and links with no member | stay | `twins` of the crate `node` |
+//!
+//! A node's swarm is *cut off* if the node misses at least half of the members with data, and at least a quarter of the
+//! partitions have no leader.
+//!
+//! The clients' side is `routing/own_swarm.rs` of the crate `roundtable-client`. The simulator runs a copy beside its
+//! original in `sim/scenarios/copies.rs`.
+
+mod copies;
+mod dissolving;
+mod rivals;
+mod search;
+mod second_swarms;
+mod seeds;
+
+use std::collections::BTreeSet;
+
+pub use dissolving::SealPurpose;
+pub use search::Creation;
+pub(super) use search::{SearchDecision, SwarmSearch};
+pub(super) use second_swarms::{SwarmReport, SwarmSize};
+pub use seeds::Seeds;
+
+use super::Core;
+use copies::Relation;
+use rivals::Rivals;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_wire::Rival;
+
+/// The most swarms to remember, for dissolved and for reported ones each.
+const MAX_SWARMS: usize = 64;
+
+/// What a node knows of other swarms with its swarm's name.
+#[derive(Debug)]
+pub(super) struct SameName {
+    /// No peer is in another swarm than this one, so iterations need not look for one. `None`: not known.
+    only_swarm: Option<SwarmId>,
+    /// The earliest time of the next attempt to dissolve this swarm, or to break old seals.
+    next_attempt: Timestamp,
+    /// Since when a partition on this node is sealed without a swarm to dissolve into.
+    sealed_since: Option<Timestamp>,
+    /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
+    /// again.
+    dissolved: VecMap<SwarmId, SwarmId>,
+    /// Second swarms that also hold data, and were reported to the user.
+    reported_apart: BTreeSet<SwarmId>,
+    /// Whether each linked swarm is a copy of this one.
+    relations: VecMap<SwarmId, Relation>,
+    rivals: Rivals,
+    /// The twin to which this node has given way.
+    given_way_to: Option<Rival>,
+}
+
+impl SameName {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            only_swarm: None,
+            next_attempt: now,
+            sealed_since: None,
+            dissolved: VecMap::new(),
+            reported_apart: BTreeSet::new(),
+            relations: VecMap::new(),
+            rivals: Rivals::default(),
+            given_way_to: None,
+        }
+    }
+
+    pub(super) fn link_up(&mut self, node: NodeId) {
+        self.rivals.link_up(node);
+    }
+
+    /// A peer has said hello, perhaps from another swarm.
+    pub(super) fn note_hello(&mut self) {
+        self.only_swarm = None;
+    }
+
+    /// What a swarm has dissolved into, if this node was a member of it.
+    pub(super) fn dissolved_into(&self, swarm: SwarmId) -> Option<SwarmId> {
+        self.dissolved.get(&swarm).copied()
+    }
+
+    /// The node has given up its swarm: forgets what was true only of that swarm.
+    pub(super) fn forget_own_swarm(&mut self, now: Timestamp) {
+        self.relations.clear();
+        self.sealed_since = None;
+        self.next_attempt = now;
+    }
+}
+
+impl Core {
+    /// The checks that repeat with each round of hellos.
+    pub(super) fn look_at_other_swarms(&mut self, now: Timestamp) {
+        self.ask_for_descents();
+        self.look_for_copies(now);
+        self.tell_second_swarms(now);
+        self.look_for_seals(now);
+    }
+}

@@ -1,0 +1,186 @@
+//! Keeps the evidence of each [`Rival`]: a second swarm, a copy, a swarm with a newer secret, or a twin.
+//!
+//! A newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses: that node is in a
+//! second swarm or a copy.
+//!
+//! Evidence expires unless it is repeated, so a warning ends soon after its cause.
+//!
+//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, that lasts as long as the
+//! evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates it.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use crate::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
+use roundtable_core::id::NodeId;
+use roundtable_core::time::Timestamp;
+use roundtable_wire::conflicts::{refusal, warning};
+use roundtable_wire::{MAX_RIVALS, Member as _, Request, Rival, RivalKind};
+
+/// How long a rival is remembered after a report. Reports repeat with each hello.
+const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
+/// How long a refused connection counts: longer than the longest pause between two dials.
+const REFUSED_TTL: Duration = Duration::from_secs(90);
+
+/// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
+#[derive(Debug, Default)]
+pub(super) struct Rivals(Vec<Evidence>);
+
+#[derive(Debug)]
+struct Evidence {
+    rival: Rival,
+    /// The other end of a refused connection. A link with it disproves the evidence.
+    peer: Option<NodeId>,
+    until: Timestamp,
+    /// Whether it shows that this node's swarm is the wrong one.
+    is_decisive: bool,
+}
+
+impl Rivals {
+    /// Returns whether it is news.
+    fn note(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> bool {
+        self.0.retain(|old| now < old.until);
+        let is_like = |old: &Evidence| (old.rival.kind, old.rival.prevails) == (rival.kind, rival.prevails);
+        let is_news = !self.0.iter().any(is_like);
+        self.0.retain(|old| (old.rival.kind, old.rival.host, old.peer) != (rival.kind, rival.host, peer));
+        if self.0.len() >= MAX_RIVALS {
+            self.0.remove(0);
+        }
+        self.0.push(Evidence {
+            rival,
+            peer,
+            is_decisive: false,
+            until: now + if peer.is_some() { REFUSED_TTL } else { SEEN_TTL },
+        });
+        is_news
+    }
+
+    /// The latest evidence shows that this node's swarm is the wrong one.
+    pub(super) fn mark_decisive(&mut self) {
+        if let Some(latest) = self.0.last_mut() {
+            latest.is_decisive = true;
+        }
+    }
+
+    pub(super) fn link_up(&mut self, node: NodeId) {
+        self.0.retain(|evidence| evidence.peer != Some(node));
+    }
+
+    pub(super) fn forget(&mut self, kind: RivalKind) {
+        self.0.retain(|evidence| evidence.rival.kind != kind);
+    }
+
+    /// One of each kind, those that prevail first. `judged` gets each with its peer, and says how it counts now.
+    fn current(&self, now: Timestamp, judged: impl Fn(Rival, Option<NodeId>) -> Rival) -> Vec<Rival> {
+        let mut rivals: Vec<Rival> =
+            self.0.iter().filter(|it| now < it.until).map(|it| judged(it.rival, it.peer)).collect();
+        rivals.sort_by_key(|rival| (rival.kind, !rival.prevails, Reverse(rival.host)));
+        rivals.dedup_by_key(|rival| rival.kind);
+        rivals.sort_by_key(|rival| !rival.prevails);
+        rivals
+    }
+}
+
+impl Core {
+    pub(crate) fn rivals(&self, now: Timestamp) -> Vec<Rival> {
+        let mut rivals = self.same_name.rivals.current(now, |rival, peer| self.judged(rival, peer, now));
+        if let Some(twin) = self.same_name.given_way_to {
+            rivals.retain(|rival| rival.kind != twin.kind);
+            rivals.insert(0, twin);
+            rivals.truncate(MAX_RIVALS);
+        }
+        rivals
+    }
+
+    /// Why the node refuses a request because it is the wrong one, if it does.
+    pub(crate) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
+        let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
+        let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
+        let Request::Write { swarm, operation, .. } = request else { return None };
+        // A client of the other swarm must hear that this is not its swarm, and so try another node.
+        let is_ours = self.swarm_id().is_some_and(|ours| ours.depth_in(*swarm).is_some());
+        (is_ours && operation.is_change_by_client()).then(|| refusal(&rival, |node| self.name_of(node)))
+    }
+
+    /// The node had given way to this twin before its restart.
+    pub fn resume_twin(&mut self, twin: Option<Rival>, now: Timestamp) {
+        self.same_name.given_way_to = twin;
+        if let Some(twin) = twin {
+            self.report(twin, now);
+        }
+    }
+
+    /// Lets a node that has given way to a twin serve again. Returns whether it had given way.
+    pub(crate) fn forget_twin(&mut self) -> bool {
+        let Some(twin) = self.same_name.given_way_to.take() else { return false };
+        self.same_name.rivals.forget(twin.kind);
+        self.outputs.push_back(Output::SaveTwin(None));
+        true
+    }
+
+    /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
+    fn judged(&self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> Rival {
+        match (rival.kind, peer, &self.stage) {
+            (RivalKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {
+                Rival { prevails: swarm.members().knows(peer) || self.is_cut_off(now), ..rival }
+            }
+            _ => rival,
+        }
+    }
+
+    /// Notes a rival. `peer`: a connection with this node was refused because of it.
+    pub fn note_rival(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) {
+        if let Stage::Searching(search) = &mut self.stage
+            && rival.kind == RivalKind::NewerSecret
+        {
+            self.config.creation = Creation::Never;
+            search.never_create();
+        }
+        let rival = self.judged(rival, peer, now);
+        if rival.kind == RivalKind::Twin(self.me) && self.same_name.given_way_to.is_some() {
+            return;
+        }
+        if rival.kind == RivalKind::Twin(self.me) && rival.prevails {
+            self.same_name.given_way_to = Some(rival);
+            self.outputs.push_back(Output::SaveTwin(Some(rival)));
+        }
+        if self.same_name.rivals.note(rival, peer, now) {
+            self.report(rival, now);
+        }
+    }
+
+    /// A node for people: its name if that is known, and the end of its id.
+    fn name_of(&self, node: NodeId) -> String {
+        let name = self.names().into_iter().find(|(named, _)| *named == node);
+        format!("{}..{}", name.map_or_default(|(_, name)| String::from(name)), node.short())
+    }
+
+    fn report(&mut self, rival: Rival, now: Timestamp) {
+        let warning = warning(&rival, self.view(now).ok().as_ref(), |node| self.name_of(node));
+        self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::id::SwarmId;
+
+    fn node(number: u8) -> NodeId {
+        NodeId::from_public_key([number; 32])
+    }
+
+    #[test]
+    fn evidence_is_reported_once_and_ends_with_its_cause() {
+        let (mut rivals, now) = (Rivals::default(), Timestamp::ZERO);
+        let swarm = Rival { kind: RivalKind::Swarm(SwarmId(1)), host: None, prevails: false };
+        let secret = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
+        assert!(rivals.note(swarm, None, now) && rivals.note(secret, Some(node(1)), now));
+        assert!(!rivals.note(secret, Some(node(2)), now));
+        assert_eq!(rivals.current(now, |it, _| it), [secret, swarm]);
+        rivals.link_up(node(1));
+        assert_eq!(rivals.current(now + SEEN_TTL, |it, _| it), [secret]);
+        rivals.link_up(node(2));
+        assert_eq!(rivals.current(now, |it, _| it), [swarm]);
+    }
+}

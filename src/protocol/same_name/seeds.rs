@@ -1,0 +1,127 @@
+//! Which swarm the user means by `--join`. Discovery may find others of the same name, and must not overrule that.
+//!
+//! A ticket *binds* a new node to its swarm, and to the swarms that continue it. If another swarm can't tell whether it
+//! does, the node goes by addresses and by its secret, as without a ticket.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::{Core, NodeEvent, Output, Stage};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_wire::Descent;
+
+/// A secret identifies a swarm, too. So after this time, a node with one stops waiting for an address that may be outdated.
+const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
+/// The most nodes to remember, and the most swarms.
+const MAX_SEEDS: usize = 1024;
+
+/// The nodes and swarms that the user has named. By default there are none, and any swarm will do.
+#[derive(Debug, Clone, Default)]
+pub struct Seeds {
+    /// Those that have answered at a given address.
+    nodes: BTreeSet<NodeId>,
+    /// Those of tickets, and those that the node's swarm has dissolved into.
+    swarms: BTreeSet<SwarmId>,
+    /// From this time on, any swarm will do.
+    binding_until: Timestamp,
+    /// The swarms to which tickets bind the node.
+    bound_to: BTreeSet<SwarmId>,
+    /// What other swarms have said about their descent from those.
+    descents: VecMap<SwarmId, Descent>,
+}
+
+impl Seeds {
+    /// For a node that was given addresses, or tickets of these swarms.
+    pub fn given(swarms: BTreeSet<SwarmId>, has_secret: bool, now: Timestamp) -> Self {
+        let binding_until = if has_secret { now + SECRET_SUFFICES_AFTER } else { Timestamp::NEVER };
+        Self { nodes: BTreeSet::new(), swarms, binding_until, ..Self::default() }
+    }
+
+    /// The same for a node that must enter one of these swarms, or one that continues them.
+    pub fn bound_to(self, bound_to: BTreeSet<SwarmId>) -> Self {
+        Self { bound_to, ..self }
+    }
+
+    /// Whether the node must ask a swarm where it comes from. A stranger may still restore a backup, so it is asked again.
+    fn needs_descent_of(&self, swarm: SwarmId) -> bool {
+        !self.bound_to.is_empty()
+            && !swarm.is_among(&self.swarms)
+            && self.descents.get(&swarm).is_none_or(|descent| *descent == Descent::Stranger)
+    }
+
+    /// Notes the descent of a swarm, and returns whether that is news.
+    pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Descent) -> bool {
+        if descent == Descent::Continues {
+            self.add_swarm(swarm);
+        }
+        if self.descents.len() >= MAX_SEEDS {
+            self.descents.pop_first();
+        }
+        self.descents.insert(swarm, descent) != Some(descent)
+    }
+
+    pub(crate) fn add_node(&mut self, node: NodeId) {
+        insert_bounded(&mut self.nodes, node);
+    }
+
+    pub(super) fn add_swarm(&mut self, swarm: SwarmId) {
+        insert_bounded(&mut self.swarms, swarm);
+    }
+
+    /// Whether the user has named this peer or its swarm.
+    pub(super) fn names(&self, peer: NodeId, swarm: SwarmId) -> bool {
+        self.nodes.contains(&peer) || swarm.is_among(&self.swarms)
+    }
+
+    /// From when on a new node may follow `peer` into its swarm.
+    pub(super) fn allowed_from(&self, peer: NodeId, swarm: SwarmId) -> Timestamp {
+        match self.names(peer, swarm) {
+            _ if self.needs_descent_of(swarm) => Timestamp::NEVER,
+            true => Timestamp::ZERO,
+            false => self.binding_until,
+        }
+    }
+
+    /// Whether the node may dissolve its swarm into that of `peer`, which then continues it.
+    pub(super) fn may_dissolve_into(&self, peer: NodeId, swarm: SwarmId) -> bool {
+        self.names(peer, swarm) || self.binding_until < Timestamp::NEVER
+    }
+}
+
+impl Core {
+    /// While the node has no swarm, asks the linked swarms that its tickets don't name where they come from.
+    pub(crate) fn ask_for_descents(&mut self) {
+        let Stage::Searching(search) = &self.stage else { return };
+        let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
+        let unknown: VecMap<SwarmId, NodeId> =
+            linked.filter(|(swarm, _)| search.seeds.needs_descent_of(*swarm)).collect();
+        for (swarm, node) in unknown {
+            self.outputs.push_back(Output::AskForDescent {
+                node,
+                swarm,
+                wanted: search.seeds.bound_to.clone(),
+            });
+        }
+    }
+
+    /// The response to [`Output::AskForDescent`].
+    pub fn note_descent(&mut self, found: SwarmId, descent: Descent) {
+        let Stage::Searching(search) = &mut self.stage else { return };
+        self.config.seeds.note_descent(found, descent);
+        if search.seeds.note_descent(found, descent)
+            && descent == Descent::Stranger
+            && let Some(&wanted) = search.seeds.bound_to.first()
+        {
+            self.outputs.push_back(Output::Event(NodeEvent::OtherSwarm { wanted, found }));
+        }
+    }
+}
+
+fn insert_bounded<T: Ord>(set: &mut BTreeSet<T>, item: T) {
+    if set.len() >= MAX_SEEDS {
+        set.pop_first();
+    }
+    set.insert(item);
+}

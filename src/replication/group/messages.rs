@@ -1,0 +1,228 @@
+//! Checks the messages of other replicas before Raft sees them.
+//!
+//! **Rule.** Raft trusts its peers: it panics on messages that no correct replica sends. So every message is
+//! checked here, against the roster (a replica sends only from its own node) and against Raft's assertions; invalid
+//! messages are dropped and counted. No message, however malformed, may make the driver panic.
+
+use raft::StateRole;
+
+use super::clock::ReportedTime;
+use super::replicas::Replicas;
+use super::{Group, GroupContext, RawRaft, WallClock};
+use crate::convert;
+use roundtable_core::id::{NodeId, ReplicaId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_wire::raft::{Body, GroupMessage, RaftKind, RaftMessage};
+
+/// Longest context of a message, in bytes.
+const MAX_CONTEXT_BYTES: usize = 64;
+/// Terms and indices above this are invalid: far below the point where arithmetic overflows.
+pub(super) const MAX_NUMBER: u64 = 1 << 60;
+/// Marks a vote that overrides vote guards; defined by Raft.
+pub(super) const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
+
+fn is_sane_append(message: &RaftMessage, replicas: &Replicas) -> bool {
+    let mut term = message.log_term.max(1);
+    let ordered = message.entries.iter().all(|entry| {
+        let fits = entry.term >= term && entry.term <= message.term;
+        term = entry.term;
+        fits
+    });
+    ordered
+            && message.log_term <= message.term
+            && (message.log_term == 0) == (message.index == 0)
+            // A replica without state starts from a snapshot, never from the beginning of the log.
+            && (replicas.are_known() || message.index > 0)
+}
+
+/// Whether Raft can handle the message: it panics on messages that no correct replica sends.
+fn is_sane(message: &RaftMessage, raw: &RawRaft, replicas: &Replicas) -> bool {
+    let raft = &raw.raft;
+    let last = raw.raft.raft_log.last_index();
+    let numbers = [
+        message.term,
+        message.log_term,
+        message.index,
+        message.commit,
+        message.commit_term,
+        message.reject_hint,
+    ];
+    if message.term == 0
+        || numbers.iter().any(|number| *number > MAX_NUMBER)
+        || message.context.len() > MAX_CONTEXT_BYTES
+        || (message.kind != RaftKind::Append && !message.entries.is_empty())
+    {
+        return false;
+    }
+    // Raft ignores messages of earlier terms, whatever they contain.
+    let old = message.term < raft.term;
+    let leads = raft.state == StateRole::Leader;
+    let leads_same_term = leads && message.term == raft.term;
+    match message.kind {
+        RaftKind::Append => !leads_same_term && is_sane_append(message, replicas),
+        RaftKind::Heartbeat => !leads_same_term && (old || message.commit <= last),
+        // A former leader that returned with less of its log than it had sent ignores this response.
+        RaftKind::AppendResponse => old || !leads || message.reject || message.index <= last,
+        RaftKind::Vote | RaftKind::PreVote => {
+            (replicas.are_known() || planted(Mutation::WipedNodeVotes)) && message.log_term <= message.term
+        }
+        RaftKind::TimeoutNow
+        | RaftKind::HeartbeatResponse
+        | RaftKind::VoteResponse
+        | RaftKind::PreVoteResponse => true,
+    }
+}
+
+impl Group {
+    /// Receives a message for this replica. Invalid messages are dropped and counted.
+    pub(crate) fn receive(&mut self, node: NodeId, message: GroupMessage, cx: &mut GroupContext) {
+        let from = message.from;
+        if from.0 == 0 || from == self.id || from.0 > MAX_NUMBER {
+            cx.dropped += 1;
+            return;
+        }
+        match self.replicas.roster().replicas.get(&from) {
+            Some(known) if *known != node => {
+                cx.dropped += 1;
+                return;
+            }
+            Some(_) => {}
+            None if self.replicas.has_removed(from) => {
+                if message.body != Body::Retired {
+                    self.replicas.send(node, from, Body::Retired, cx);
+                }
+                return;
+            }
+            None => {
+                self.replicas.note_hint(from, node);
+            }
+        }
+        match message.body {
+            Body::Raft(_) if self.persistence.waits_for_disk(cx) => {}
+            Body::Raft(raft) => {
+                if self.has_forgotten(&raft) {
+                    self.replicas.send(node, from, Body::Lost, cx);
+                }
+                if !self.step(from, raft, cx) {
+                    cx.dropped += 1;
+                }
+            }
+            Body::SnapshotChunk(chunk) => self.take_chunk(from, node, &chunk, cx),
+            Body::SnapshotAck(ack) => {
+                let followers = self.lead.as_mut().map(|lead| &mut lead.followers);
+                self.snapshots.take_ack(
+                    (from, &ack),
+                    followers,
+                    &mut self.raw,
+                    &self.replicas,
+                    &self.machine,
+                    cx,
+                );
+            }
+            // Only a replica with a later configuration sends this. A leader learns of configurations from its own log,
+            // but not that a later generation of its group exists, whose replicas it never created.
+            Body::Retired => {
+                self.must_delete = !self.is_leader() || from.0 > self.replicas.roster().last_replica;
+            }
+            Body::Lost => {
+                if let Some(lead) = &mut self.lead {
+                    lead.followers.note_lost(from);
+                }
+            }
+            Body::Grown(growth) => {
+                if let Some(lead) = self.lead.as_mut().filter(|_| self.replicas.voting().votes(from.0)) {
+                    lead.splitting.grown.insert(from, growth);
+                }
+            }
+            Body::Inquiry => {}
+        }
+    }
+
+    /// Whether a follower acknowledges entries that a faster one has already committed. Half of all acknowledgements do.
+    pub(crate) fn is_late_ack(&self, message: &GroupMessage) -> bool {
+        let (Body::Raft(ack), raft) = (&message.body, &self.raw.raft) else { return false };
+        ack.kind == RaftKind::AppendResponse
+            && !ack.reject
+            && ack.term == raft.term
+            && ack.index <= raft.raft_log.committed
+            && self.lead.as_ref().is_some_and(|lead| lead.notices.is_untold(ack.index))
+    }
+
+    /// Receives a [late acknowledgement](Self::is_late_ack). Returns whether the group needs a pass: only if Raft
+    /// has more to send. All else waits for the tick that tells the follower of the commit.
+    pub(crate) fn receive_late_ack(
+        &mut self,
+        node: NodeId,
+        message: GroupMessage,
+        cx: &mut GroupContext,
+    ) -> bool {
+        self.receive(node, message, cx);
+        !self.raw.raft.msgs.is_empty()
+    }
+
+    /// Whether a leader counts on entries that this replica has acknowledged and does not have: its node runs on an old
+    /// copy of its directory. Raft never goes back on an acknowledgement, so the replica must be replaced.
+    fn has_forgotten(&self, message: &RaftMessage) -> bool {
+        message.kind == RaftKind::Heartbeat
+            && message.term >= self.raw.raft.term
+            && message.commit > self.last_index()
+    }
+
+    fn step(&mut self, from: ReplicaId, mut message: RaftMessage, cx: &mut GroupContext) -> bool {
+        if !is_sane(&message, &self.raw, &self.replicas) {
+            return false;
+        }
+        match message.kind {
+            RaftKind::Vote | RaftKind::PreVote => {
+                let transfer = message.kind == RaftKind::Vote && message.context == TRANSFER_CONTEXT;
+                if self.election.in_vote_guard(cx.now) && !transfer {
+                    // Refused because of the vote guard. The message is valid, so it is not counted as dropped.
+                    return true;
+                }
+                self.election.postpone_campaign(&self.raw, &self.replicas, cx);
+                self.write_unstable(cx);
+            }
+            RaftKind::TimeoutNow => {
+                // Only the leader of the current term can transfer its leadership.
+                if self.raw.raft.leader_id != from.0 || message.term != self.raw.raft.term {
+                    return true;
+                }
+                self.write_unstable(cx);
+                if !self.may_campaign(cx) {
+                    return true;
+                }
+            }
+            RaftKind::VoteResponse => {
+                self.election.note_vote_response(message.term, cx.now);
+                self.write_unstable(cx);
+            }
+            RaftKind::PreVoteResponse => self.write_unstable(cx),
+            RaftKind::Append | RaftKind::Heartbeat => {
+                if message.term >= self.raw.raft.term {
+                    self.hear(cx);
+                }
+            }
+            RaftKind::AppendResponse | RaftKind::HeartbeatResponse => {
+                let leads_term = self.is_leader() && self.raw.raft.term == message.term;
+                if let Some(lead) = &mut self.lead
+                    && lead.term == message.term
+                    && self.raw.raft.prs().get(from.0).is_some()
+                {
+                    lead.followers.note_response(from, message.take_memory_full(), cx.now);
+                    if message.kind == RaftKind::HeartbeatResponse {
+                        lead.followers.note_disk(from, message.take_full_disk(), cx.now);
+                    } else if !message.reject && leads_term {
+                        lead.followers.end_probing(from, message.index, &mut self.raw);
+                    }
+                }
+            }
+        }
+        WallClock::learn(from, &mut message, &self.replicas, cx);
+        let reported = ReportedTime::take(&mut message);
+        // Before a vote makes this replica the leader, and after an append has extended its log.
+        self.reported_time.learn(reported, &self.raw);
+        let stepped = self.raw.step(convert::to_proto(from, self.id, message));
+        self.reported_time.learn(reported, &self.raw);
+        stepped.is_ok()
+    }
+}

@@ -1,0 +1,103 @@
+//! A rolling upgrade in the middle of a storm, by an operator who waits for nothing: machines get the new binary and
+//! the old one again, and the node that is asked to finish may crash right then.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use crate::checks::invariants::Violation;
+use crate::features::Feature;
+use crate::world::{Alarm, World};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_protocol::Core;
+use roundtable_wire::Member;
+
+impl World {
+    /// New machines run 0.1.10, and create a swarm of this level.
+    pub(crate) fn begin_with_old_binary(&mut self, level: Level) {
+        (self.binary, self.founding_level) = (Level::SIX, level);
+    }
+
+    /// The operator's next step.
+    pub(crate) fn upgrade(&mut self) {
+        let next = self.ms(200, 1_500);
+        self.alarm(next, Alarm::Upgrade);
+        let mut nodes = self.up();
+        nodes.retain(|node| !self.machines[node].is_paused && !self.machines[node].is_leaving);
+        let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
+        self.raise_replicas(node);
+        let all_are_new = self.older().is_empty();
+        if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
+        {
+            self.count("finishes");
+            self.binary = Level::LATEST;
+            self.finish(node);
+            if self.rng.random() {
+                self.replace(node, Level::LATEST);
+            }
+        }
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= Level::SIX);
+        if may_go_back && self.machines[&node].binary == Level::LATEST && self.rng.random_bool(0.15) {
+            self.count("programs put back");
+            self.replace(node, Level::SIX);
+        } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
+            let is_below = self.founding_level < Level::FLOOR;
+            self.count(
+                if is_below { Feature::UpgradeBelowFloor } else { Feature::UpgradeFromSix }.evidence(),
+            );
+            self.replace(older, Level::LATEST);
+        }
+    }
+
+    /// The machines with the old binary.
+    pub(crate) fn older(&self) -> Vec<NodeId> {
+        let older =
+            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.binary < Level::LATEST);
+        older.map(|(node, _)| *node).collect()
+    }
+
+    /// Restarts all machines that have the old binary with the new one.
+    pub(crate) fn replace_older(&mut self) {
+        self.binary = Level::LATEST;
+        for node in self.older() {
+            self.replace(node, Level::LATEST);
+        }
+    }
+
+    /// Restarts a machine with another binary.
+    pub(crate) fn replace(&mut self, node: NodeId, binary: Level) {
+        self.crash(node, false);
+        if let Some(machine) = self.machines.get_mut(&node) {
+            machine.binary = binary;
+        }
+        let after = self.ms(20, 300);
+        self.restart_in(node, after);
+    }
+
+    /// Asks a node to finish; it may refuse.
+    pub(crate) fn finish(&mut self, node: NodeId) {
+        let swarm = self.swarm_of(node);
+        self.with(node, |core, _| drop(core.finish(swarm, Level::LATEST)));
+    }
+
+    /// Checks that every node and every replica has the latest level.
+    pub(crate) fn check_finished(&mut self) -> Result<(), Violation> {
+        let partitions = self.ids();
+        for (node, machine) in &mut self.machines {
+            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let own = swarm.level();
+            let states =
+                partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
+            if states.chain([own]).any(|level| level < Level::LATEST) {
+                let what = format!("not on {node:?}, which has level {own}");
+                return Err(Violation::new("an upgrade finishes", format!("{what}\n{}", self.groups())));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The most time from a finish in a healthy swarm until all replicas have the level.
+pub(crate) const FINISHED: Duration = Duration::from_secs(10);

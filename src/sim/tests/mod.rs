@@ -1,0 +1,5 @@
+//! Runs of the simulator.
+
+mod scenarios;
+mod stories;
+mod whole_runs;

@@ -1,0 +1,219 @@
+//! Swarms with old and new binaries.
+
+use super::*;
+use roundtable_core::level::{Level, UNFINISHED};
+use roundtable_wire::Member as _;
+
+const SECOND: Duration = Duration::from_secs(1);
+const SOON: Duration = Duration::from_secs(20);
+const BELOW_FLOOR: [Level; 5] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE];
+
+impl Scenario {
+    /// Three durable nodes of 0.1.10, in a swarm of this level.
+    fn old_swarm(&mut self, level: Level) -> Vec<NodeId> {
+        self.world.begin_with_old_binary(level);
+        let nodes = (0..3).map(|_| self.start_durable()).collect();
+        self.settle();
+        nodes
+    }
+
+    fn replace(&mut self, node: NodeId, binary: Level) {
+        self.world.replace(node, binary);
+        self.run_until(SOON, "it is back", |scenario| scenario.world.core(node).is_some());
+        self.settle();
+    }
+
+    fn level_of(&self, node: NodeId) -> Level {
+        self.world.core(node).unwrap().level()
+    }
+
+    fn finished(&mut self) {
+        self.run_until(SOON, "the upgrade is finished", |scenario| scenario.world.check_finished().is_ok());
+    }
+
+    /// Waits until these nodes and their replicas are at the floor, and checks that they stay there.
+    fn at_floor(&mut self, nodes: &[NodeId]) {
+        let is_there = |it: &mut Self| {
+            nodes.iter().all(|node| {
+                let described = it.world.core(*node).and_then(|core| core.describe().ok());
+                let levels = described.map(|it| (it.facts.level, it.partitions));
+                levels.is_some_and(|(own, all)| {
+                    own == Level::FLOOR && all.iter().all(|(_, level)| *level == own)
+                })
+            })
+        };
+        self.run_until(SOON, "the swarm is at the floor", |it| is_there(it));
+        self.run(10 * SECOND);
+        assert!(is_there(self));
+    }
+
+    /// The response of a leader to an operation of the latest level.
+    fn new_operation(&mut self, node: NodeId) -> roundtable_replication::Outcome {
+        let mut outcome = None;
+        let now = self.world.machines[&node].clock.show(self.world.now);
+        let core = self.world.machines.get_mut(&node).unwrap().core.as_mut().unwrap();
+        let driver = core.serving().unwrap().driver();
+        let (partition, _) = driver.leading().next().unwrap();
+        driver.propose(partition, 1, None, Operation::RaiseLevel { to: Level::LATEST }, now);
+        while let Some(output) = driver.poll_output() {
+            if let roundtable_replication::Output::Outcome { result, .. } = output {
+                outcome = Some(result);
+            }
+        }
+        outcome.unwrap()
+    }
+}
+
+#[test]
+fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.old_swarm(Level::SIX);
+    for node in &nodes {
+        scenario.replace(*node, Level::LATEST);
+    }
+    let roundtable_replication::Outcome::Refused(refusal) = scenario.new_operation(nodes[0]) else {
+        panic!("accepted")
+    };
+    assert_eq!(refusal.to_string(), UNFINISHED);
+    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::SIX));
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
+    for seed in seeds(3) {
+        let old = Level::SIX;
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        scenario.put(&nodes, "key", "old");
+        scenario.replace(nodes[0], Level::LATEST);
+        let swarm = scenario.swarm_of(nodes[0]);
+        scenario.world.with(nodes[0], |core, _| assert!(core.finish(swarm, Level::LATEST).is_err()));
+        scenario.replace(nodes[1], Level::LATEST);
+        scenario.replace(nodes[2], Level::LATEST);
+        scenario.cut(&nodes[..1], &nodes[1..]);
+        scenario.world.finish(nodes[0]);
+        scenario.world.replace(nodes[0], Level::LATEST);
+        assert_eq!(scenario.level_of(nodes[1]), old);
+        scenario.world.heal();
+        scenario.finished();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
+    for seed in seeds(3) {
+        let old = Level::SIX;
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        for node in &nodes {
+            scenario.replace(*node, Level::LATEST);
+        }
+        scenario.world.replace(nodes[2], old);
+        scenario.world.finish(nodes[0]);
+        scenario
+            .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
+        assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
+        let levels = scenario.world.core(nodes[0]).unwrap().describe().unwrap().partitions;
+        assert!(levels.iter().all(|(_, level)| *level == old), "{levels:?}");
+        scenario.replace(nodes[2], Level::LATEST);
+        scenario.finished();
+    }
+}
+
+#[test]
+fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
+    let mut scenario = Scenario::new(0);
+    scenario.swarm(3);
+    scenario.finished();
+    scenario.world.binary = Level::SIX;
+    let old = scenario.world.start(true, true);
+    scenario
+        .run_until(SOON, "it is shut out", |it| it.world.counts.get("older members shut out") == Some(&3));
+    assert_eq!(scenario.world.core(old).unwrap().swarm_id(), None);
+}
+
+#[test]
+#[ignore = "slow"]
+fn old_and_new_binaries_that_start_together_create_a_swarm_for_both() {
+    for seed in seeds(4) {
+        let mut scenario = Scenario::new(seed);
+        let new = scenario.start_durable();
+        scenario.old_swarm(Level::SIX);
+        assert_eq!(scenario.level_of(new), Level::SIX);
+    }
+}
+
+#[test]
+fn the_floor_waits_for_a_majority_but_not_for_a_dead_member() {
+    for (seed, old) in (0..).zip(BELOW_FLOOR) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        scenario.put(&nodes, "key", "old");
+        scenario.world.crash(nodes[1], false);
+        scenario.world.crash(nodes[2], false);
+        scenario.world.replace(nodes[0], Level::LATEST);
+        scenario.run(90 * SECOND);
+        assert_eq!(scenario.level_of(nodes[0]), old);
+        scenario.world.replace(nodes[1], Level::LATEST);
+        scenario.at_floor(&nodes[..2]);
+        scenario.world.restart_in(nodes[2], SECOND);
+        scenario.at_floor(&nodes);
+        assert_eq!(scenario.get(&nodes, "key").as_deref(), Some("old"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_floor_is_reached_despite_a_power_cut_at_any_moment() {
+    for (seed, old) in seeds(40).zip(BELOW_FLOOR.into_iter().cycle()) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        scenario.put(&nodes, "key", "old");
+        scenario.world.replace(nodes[0], Level::LATEST);
+        scenario.run_until(SOON, "it is back", |it| it.world.core(nodes[0]).is_some());
+        scenario.run(Duration::from_millis(seed % 40 * 15));
+        for node in &nodes {
+            scenario.world.crash(*node, true);
+            scenario.world.restart_in(*node, SECOND);
+        }
+        scenario.at_floor(&nodes);
+        assert_eq!(scenario.get(&nodes, "key").as_deref(), Some("old"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_swarm_reaches_the_floor_although_few_members_are_linked() {
+    let mut scenario = Scenario::new(0);
+    scenario.world.begin_with_old_binary(Level::TWO);
+    let nodes: Vec<_> = (0..30).map(|_| scenario.start_durable()).collect();
+    scenario.settle();
+    scenario.run(120 * SECOND);
+    let holder = *nodes.iter().find(|node| !scenario.replicas(**node).is_empty()).unwrap();
+    scenario.world.replace(holder, Level::LATEST);
+    scenario.at_floor(&nodes);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_holds_no_replica_raises_the_swarm_too() {
+    let mut scenario = Scenario::new(0);
+    scenario.world.begin_with_old_binary(Level::ONE);
+    scenario.world.setting.partitions = 1;
+    let nodes: Vec<_> = (0..5).map(|_| scenario.start_durable()).collect();
+    scenario.settle();
+    let idle = *nodes.iter().find(|node| scenario.replicas(**node).is_empty()).unwrap();
+    scenario.world.replace(idle, Level::LATEST);
+    scenario.at_floor(&nodes);
+}
+
+#[test]
+fn a_visitor_raises_no_swarm() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.old_swarm(Level::THREE);
+    scenario.world.start_visitor();
+    scenario.run(SOON);
+    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::THREE));
+}

@@ -1,0 +1,73 @@
+//! The messages between nodes, their encoding, and the interface to the network.
+//!
+//! *Requests* have a response ([`Rpc`]); *messages* are one-way and may be lost. The modules above this one do no I/O:
+//! `net` transports the encoded bytes, and the simulator passes the values.
+//!
+//! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
+
+#![forbid(unsafe_code)]
+// Unlike a plain `doc(hidden)`, this keeps `missing_docs` at work.
+#![cfg_attr(doc, doc(hidden))]
+
+mod access;
+mod asks;
+mod blocks;
+mod channels;
+mod commands;
+pub mod conflicts;
+#[cfg(test)]
+mod fuzz;
+#[cfg(test)]
+mod growth;
+mod invite;
+mod message;
+pub mod overload;
+pub mod raft;
+#[cfg(test)]
+mod recorded;
+mod shards;
+mod work;
+
+pub use access::{AccessChange, AccessRequest, AccessResponse};
+pub use blocks::{
+    BlockCopy, BlockRefusal, BlockRequest, BlockResponse, BlockState, MAX_ASKED_BLOCKS, MAX_GIVEN_UP,
+    MAX_VERIFIED_BLOCKS,
+};
+pub use channels::{
+    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_TOPICS, MailboxFetch, Topic, TopicKind,
+};
+pub use invite::{InvitationState, InvitationView, InviteRequest};
+pub use message::{
+    Checksums, Consistency, Hello, MAX_GLANCED, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS,
+    Message, PROTOCOL_VERSION, Recipient, Refusal, Renewal, Renewed, Request, Response, SwarmState,
+    TransactionNotice,
+};
+pub use roundtable_compute::table::{Keying, Tally};
+pub use roundtable_core::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
+// A glob, so that only one list names each request.
+pub use asks::*;
+pub use commands::{CommandCall, CommandEnd, OfferedCommand};
+pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
+pub use work::{
+    Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_LISTED_OFFERS, MAX_PART_BYTES,
+    MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS, MAX_TASK_FAILURES, MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES,
+    MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site, Slice, WorkError, WorkRequest,
+    WorkResponse,
+};
+
+/// Why there is no response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// There is no link to the node, or its queue is full. Not applied.
+    #[error("not sent: {0}")]
+    NotSent(&'static str),
+    /// The link broke, or the timeout passed, before the response arrived. May have been applied.
+    #[error("no response: {0}")]
+    Lost(&'static str),
+}
+
+impl RpcError {
+    /// The reason in [`Lost`](Self::Lost) if the node itself has dropped the call or closed the link. Unlike silence, that
+    /// shows that no response is stuck on its way.
+    pub const HUNG_UP: &str = "the node gave no response";
+}
