@@ -9,8 +9,8 @@ use clap::{ArgMatches, Args, FromArgMatches as _};
 
 use super::connect::{Global, Target};
 use crate::commands::help::meant::meant;
-use crate::commands::{Entry, Ready, command, guide};
-use crate::commands::{access, data, help, keys, locks, look, operate, run};
+use crate::commands::{Entry, Ready, chat, command, guide, service};
+use crate::commands::{access, admin, batch, help, inspect, keys, locks, nodes};
 use crate::options::variables;
 use crate::output::render::Format;
 
@@ -19,14 +19,14 @@ const COMMANDS: &[(&str, &[Entry])] = &[
     (
         "Run",
         &[
-            command::<run::demo::Demo>("demo"),
-            command::<run::up::Up>("up"),
-            command::<run::stop::Stop>("stop"),
-            command::<run::leave::Leave>("leave"),
-            command::<run::service::Service>("service"),
+            command::<nodes::demo::Demo>("demo"),
+            command::<nodes::up::Up>("up"),
+            command::<nodes::stop::Stop>("stop"),
+            command::<nodes::leave::Leave>("leave"),
+            command::<service::Service>("service"),
             command::<access::invite::Invite>("invite"),
             command::<access::login::Login>("login"),
-            guide::<run::chat::Chat>("chat"),
+            guide::<chat::Chat>("chat"),
         ],
     ),
     (
@@ -53,26 +53,26 @@ const COMMANDS: &[(&str, &[Entry])] = &[
     (
         "Data",
         &[
-            command::<data::dataset::Dataset>("dataset"),
-            command::<data::sort::Sort>("sort"),
-            command::<data::job::Job>("job"),
+            command::<batch::dataset::Dataset>("dataset"),
+            command::<batch::sort::Sort>("sort"),
+            command::<batch::job::Job>("job"),
         ],
     ),
     (
         "Look",
         &[
-            command::<look::dashboard::Dashboard>("dashboard"),
-            command::<look::status::Status>("status"),
-            command::<look::members::Members>("members"),
+            command::<inspect::dashboard::Dashboard>("dashboard"),
+            command::<inspect::status::Status>("status"),
+            command::<inspect::members::Members>("members"),
         ],
     ),
     (
         "Operate",
         &[
-            command::<operate::backup::Backup>("backup"),
-            command::<operate::restore::Restore>("restore"),
-            command::<operate::recover::Recover>("recover"),
-            command::<look::doctor::Doctor>("doctor"),
+            command::<admin::backup::Backup>("backup"),
+            command::<admin::restore::Restore>("restore"),
+            command::<admin::recover::Recover>("recover"),
+            command::<inspect::doctor::Doctor>("doctor"),
         ],
     ),
 ];
@@ -82,25 +82,25 @@ const UNLISTED: &[Entry] = &[
     command::<locks::register::Register>("register"),
     command::<locks::shards::Shards>("shards"),
     command::<keys::ttl::Ttl>("ttl"),
-    command::<operate::transfer::Export>("export"),
-    command::<operate::transfer::Import>("import"),
+    command::<admin::import_export::Export>("export"),
+    command::<admin::import_export::Import>("import"),
     command::<access::Ticket>("ticket"),
     command::<access::Revoke>("revoke"),
     command::<access::Expel>("expel"),
     command::<access::Secret>("secret"),
-    command::<look::ring::Ring>("ring"),
-    command::<look::r#where::Where>("where"),
-    command::<look::bench::Bench>("bench"),
+    command::<inspect::ring::Ring>("ring"),
+    command::<inspect::r#where::Where>("where"),
+    command::<inspect::bench::Bench>("bench"),
     command::<keys::publish::Publish>("publish"),
     command::<keys::subscribe::Subscribe>("subscribe"),
-    command::<run::serve::Serve>("serve"),
-    command::<operate::upgrade::Upgrade>("upgrade"),
-    command::<operate::grow::Grow>("grow"),
-    command::<operate::policy::Remove>("remove"),
-    command::<operate::policy::Replicas>("replicas"),
-    command::<operate::label::Label>("label"),
-    command::<operate::verify::Verify>("verify"),
-    command::<operate::reinstate::Reinstate>("reinstate"),
+    command::<nodes::serve::Serve>("serve"),
+    command::<admin::upgrade::Upgrade>("upgrade"),
+    command::<admin::grow::Grow>("grow"),
+    command::<admin::policy::Remove>("remove"),
+    command::<admin::policy::Replicas>("replicas"),
+    command::<admin::label::Label>("label"),
+    command::<admin::verify::Verify>("verify"),
+    command::<admin::reinstate::Reinstate>("reinstate"),
     command::<help::version::Version>("version"),
     guide::<help::completions::Completions>("completions"),
     guide::<help::man::Man>("man"),
@@ -174,7 +174,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     let matches = definition.try_get_matches_from_mut(&args).or_else(|_| {
         definition = variables::applied(self::definition());
         if args.iter().find(|arg| *arg == "-h" || *arg == "--help").is_some_and(|arg| arg == "-h") {
-            definition = run::up::help::shortened(std::mem::take(&mut definition));
+            definition = nodes::up::help::shortened(std::mem::take(&mut definition));
         }
         matched_or_explained(&args, &mut definition)
     })?;

@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let connection = crate::Connection::builder().connect().await?;
+//! let connection = roundtable_client::Connection::builder().connect().await?;
 //! connection.client().put("greeting", "hello").await?;
 //! # Ok(())
 //! # }
@@ -53,7 +53,7 @@ pub mod wasm;
 
 // Datasets.
 #[cfg_attr(doc, doc(hidden))]
-pub mod blocks;
+pub mod datasets;
 
 // An operator's tools.
 mod admin;
@@ -79,9 +79,9 @@ pub mod api {
         BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
         RestoreSummary,
     };
-    pub use crate::blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter};
     pub use crate::channels::{Message, Subscription, SubscriptionBuilder};
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
+    pub use crate::datasets::{Dataset, DatasetError, DatasetReader, DatasetWriter};
     pub use crate::handle::into_bytes::{IntoBytes, IntoPair};
     pub use crate::handle::{
         Client, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, Error, KeyError, KeyErrorKind, Outcome,
@@ -92,11 +92,11 @@ pub mod api {
         ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
     };
     pub use crate::kv::Entries;
+    pub use crate::kv::atomic_scan::ScanError;
     pub use crate::kv::bulk::BulkError;
     pub use crate::kv::cache::CacheStats;
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
-    pub use crate::kv::moment::ScanError;
     pub use crate::kv::values::{AttemptValues, Contents, HeldValues, Update, Values};
     pub use crate::kv::watch::{Changes, KeyChange};
     pub use crate::location::KeyPlacement;
@@ -152,12 +152,12 @@ pub mod internal {
     pub use crate::handle::testing;
     pub use crate::handle::{Clock, failure};
     pub use crate::kv::any_kind::AnyChange;
+    pub use crate::kv::atomic_scan::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, ScanFailure, Storage, Wanted};
     pub use crate::kv::bulk::{
         Batches, BulkJob, BulkWrite, MAX_ROUND_BYTES, MAX_ROUND_WRITES, WriteOutcome, keep_failure, shortened,
     };
     pub use crate::kv::change_feed::ChangeFeeds;
     pub use crate::kv::listing::{ListBudget, ListOptions, other_databases};
-    pub use crate::kv::moment::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, ScanFailure, Storage, Wanted};
     pub use crate::kv::watch::Watcher;
     pub use crate::locks::{ClaimTerms, LOCK_DELAY, claim_of};
     pub use crate::routing::call::unexpected;

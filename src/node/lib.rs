@@ -9,48 +9,30 @@
 #![forbid(unsafe_code)]
 
 // `Node`, its start and its end.
-mod builder;
-mod ending;
 mod handle;
-mod local_nodes;
-mod obstacles;
-mod own_client;
-mod share;
-mod signals;
-mod twins;
+mod start;
 
 // The task that drives the protocol with a clock, randomness, a disk and the links.
 mod runtime;
 
 // Requests on their way to the protocol.
-mod dissolve;
-mod inbox;
-mod relay;
-mod rpc;
 
 // What a member serves beside its partitions: blocks, jobs, channels, shards and invitations.
 mod services;
 
 // The node's disk, memory, addresses and counters.
-mod account;
-mod counters;
 mod data;
 mod machine;
-mod reach;
-mod restoring;
 
 // Swarms for the tests of users.
 mod test_swarm;
 
-#[cfg(test)]
-mod secrets_tests;
-
-pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use handle::Node;
 pub use machine::MIN_MEMORY_LIMIT;
-pub use reach::Reach;
+pub use machine::reach::Reach;
 pub use roundtable_protocol::{MemberChange, NodeEvent};
-pub use rpc::NodeRpc;
+pub use runtime::rpc::NodeRpc;
+pub use start::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use test_swarm::TestSwarm;
 
 #[doc(inline)]
@@ -65,11 +47,11 @@ pub use {
 pub mod internal {
     /// The user's state directory.
     pub mod account {
-        pub use crate::account::*;
+        pub use crate::machine::account::*;
     }
     pub use crate::data::KeptNode;
     pub use crate::machine::id as machine_id;
-    pub use crate::reach::reach_of;
+    pub use crate::machine::reach::reach_of;
     #[cfg(any(test, feature = "testing"))]
     pub use crate::services::testing;
     pub use crate::services::{Launcher, Offer, Offers, ShardQueues};

@@ -10,7 +10,6 @@
 #![cfg_attr(doc, doc(hidden))]
 
 mod access;
-mod asks;
 mod blocks;
 mod channels;
 mod commands;
@@ -21,6 +20,7 @@ mod fuzz;
 mod growth;
 mod invite;
 mod message;
+mod node_calls;
 pub mod overload;
 pub mod raft;
 #[cfg(test)]
@@ -45,8 +45,8 @@ pub use message::{
 pub use roundtable_compute::table::{Keying, Tally};
 pub use roundtable_core::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
 // A glob, so that only one list names each request.
-pub use asks::*;
 pub use commands::{CommandCall, CommandEnd, OfferedCommand};
+pub use node_calls::*;
 pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
     Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_LISTED_OFFERS, MAX_PART_BYTES,

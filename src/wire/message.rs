@@ -5,12 +5,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
-use super::asks::{
-    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse, Ping, Profile,
-};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
+use super::node_calls::{
+    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse, Ping, Profile,
+};
 use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::raft::{GroupMessage, MAX_FRAME_MESSAGES};

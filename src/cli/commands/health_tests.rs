@@ -8,8 +8,8 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::look::{doctor, members, status};
-use super::run::service;
+use super::inspect::{doctor, members, status};
+use super::service;
 use crate::output::render::{Format, Output};
 use roundtable_client::Client;
 use roundtable_client::health::problems::ProblemKind;

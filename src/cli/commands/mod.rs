@@ -1,15 +1,17 @@
 //! The interface of a command: arguments that clap parses, and a function that runs it.
 
 pub(super) mod access;
-pub(crate) mod data;
+pub(crate) mod admin;
+pub(crate) mod batch;
+pub(crate) mod chat;
 #[cfg(test)]
 mod health_tests;
 pub(crate) mod help;
+pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod locks;
-pub(crate) mod look;
-pub(crate) mod operate;
-pub(crate) mod run;
+pub(crate) mod nodes;
+pub(crate) mod service;
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args};

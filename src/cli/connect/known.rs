@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use super::logins::Logins;
 use super::saved::Saved;
-use crate::machine::directories;
-use crate::machine::service::Record;
-use crate::machine::settings::SavedSettings;
+use crate::local::directories;
+use crate::local::settings::SavedSettings;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
+use crate::systemd::Record;
 use roundtable_core::access::Secret;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::multiaddr::is_loopback;

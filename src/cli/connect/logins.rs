@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::Client;
 use super::saved::Saved;
-use crate::machine::state::{self, write_private};
+use crate::local::state::{self, write_private};
 use crate::output::exit::Failure;
 use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::hidden::Hidden;

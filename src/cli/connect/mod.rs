@@ -7,6 +7,7 @@ pub(super) mod current;
 pub(super) mod known;
 pub(super) mod logins;
 pub(super) mod outages;
+pub(crate) mod ports;
 pub(super) mod saved;
 pub(super) mod search;
 pub(super) mod select;
@@ -26,8 +27,8 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use crate::machine::settings::how_to_start;
-use crate::machine::user_file::MAX_TICKET_BYTES;
+use crate::local::settings::how_to_start;
+use crate::local::user_file::MAX_TICKET_BYTES;
 use crate::options::variables::bare;
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
@@ -218,8 +219,8 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
         Some(swarm) if known.called(&swarm.name).len() > 1 => {
             "No node of it is left here. `roundtable up --join CODE` adds one.".to_owned()
         }
-        None if let Some(advice) = crate::machine::service::advice_beside_package() => advice.to_owned(),
-        None if let Some(advice) = crate::machine::service::advice_under_sudo() => advice,
+        None if let Some(advice) = crate::systemd::advice_beside_package() => advice.to_owned(),
+        None if let Some(advice) = crate::systemd::advice_under_sudo() => advice,
         // The name may be mistyped, and `up` would create a swarm for it.
         None if choice.name != DEFAULT_SWARM && !known.swarms.is_empty() => {
             "This machine knows no swarm of that name. Check it, or use `roundtable login` for a swarm elsewhere."
@@ -323,7 +324,7 @@ impl From<StartError> for Failure {
 
 /// The failure of a node that would create a swarm, although a stopped node has the data of one with that name.
 pub(crate) fn name_taken(swarm: &str, directory: &Path) -> Failure {
-    let anew = if directory.parent() == crate::machine::state::directory().as_deref() {
+    let anew = if directory.parent() == crate::local::state::directory().as_deref() {
         "run `roundtable up --new`, which sets that data aside"
     } else {
         "move that directory away, or give --new instead of --data-dir and --in-memory"

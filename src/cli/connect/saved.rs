@@ -8,7 +8,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::logins::id;
-use crate::machine::state;
+use crate::local::state;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;

@@ -74,7 +74,7 @@ fn first_line() -> Result<Hidden<String>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::state::write_private;
+    use crate::local::state::write_private;
 
     fn texts(typed: &[&str]) -> Result<Vec<String>, Failure> {
         let typed: Vec<_> = typed.iter().map(|&text| Hidden(text.to_owned())).collect();
@@ -111,7 +111,7 @@ mod tests {
         use roundtable_net::testing::{assert_hidden, ticket};
 
         assert_hidden(
-            &parsed::<crate::commands::run::up::Up>(&format!("--join {}", ticket())).expect("valid"),
+            &parsed::<crate::commands::nodes::up::Up>(&format!("--join {}", ticket())).expect("valid"),
         );
         let line = ["roundtable", "get", "k", "--server", &ticket()].map(std::ffi::OsString::from);
         assert_hidden(&crate::args::parse(line).expect("valid").target);

@@ -108,8 +108,8 @@ pub(crate) fn introduce(server: &Server, has_tls: bool, output: Output) -> Resul
 
 #[cfg(test)]
 mod tests {
+    use crate::commands::nodes::serve::Serve;
     use crate::commands::parsed;
-    use crate::commands::run::serve::Serve;
 
     #[test]
     fn the_address_may_be_left_out_but_not_the_protocol() {

@@ -6,7 +6,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use crate::machine::inherited;
+use crate::local::inherited;
 use crate::os::{self, Deadlines, Running, Signal, Start};
 use crate::output::outlet;
 use crate::output::render::{Output, note};

@@ -21,7 +21,7 @@ impl<R: Rpc> Client<R> {
     /// channels.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// # use roundtable_client::{KeyError, KeyErrorKind};
     /// use futures::StreamExt as _;
     ///

@@ -426,7 +426,7 @@ impl Client<Net> {
     /// If no node of the swarm can be reached.
     ///
     /// ```no_run
-    /// # use crate::Client;
+    /// # use roundtable_client::Client;
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let client = Client::connect("192.168.1.7:7400").await?;
     /// client.put("greeting", "hello").await?;

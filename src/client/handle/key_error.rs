@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{Error, Outcome};
-use crate::kv::moment::ScanError;
+use crate::kv::atomic_scan::ScanError;
 
 /// Why an operation on a key, a prefix or a channel failed.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]

@@ -66,7 +66,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// Most programs need [`get`](Self::get), [`put`](Self::put), [`watch`](Self::watch) and [`lock`](Self::lock):
 ///
 /// ```no_run
-/// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// use futures::TryStreamExt as _;
 ///
 /// let yesterday = client.get("menu/today").await?.map(|entry| entry.value);
@@ -91,7 +91,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// machine's login: give it a ticket from `roundtable ticket --rights write`.
 ///
 /// ```no_run
-/// # use crate::Client;
+/// # use roundtable_client::Client;
 /// #[derive(Clone)]
 /// struct Shop {
 ///     client: Client,
@@ -110,7 +110,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// `block_on`, so it loses them.
 ///
 /// ```no_run
-/// # use crate::Client;
+/// # use roundtable_client::Client;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
 /// let client = runtime.block_on(Client::connect(std::env::var("TICKET")?))?;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Purpose;
-use crate::blocks::{Census, Evidence};
+use crate::datasets::{Census, Evidence};
 use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::limits::{CALLS_PER_TASK, MAX_SLOTS};
 use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
-use crate::blocks::{BlockTransfer, DatasetError, Placement};
+use crate::datasets::{BlockTransfer, DatasetError, Placement};
 use crate::handle::{Client, Error};
 use roundtable_core::dataset::{BlockId, Manifest};
 use roundtable_core::id::{JobId, NodeId};

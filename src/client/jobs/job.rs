@@ -23,7 +23,7 @@ use super::limits::MAX_COMMAND_TIME_MS;
 use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
-use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
+use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;

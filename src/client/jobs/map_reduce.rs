@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::coordinator::{PlanOf, Work, input_of};
 use super::plan::{Attempt, Made, Next, Part, Parts, Progress, Sizes, cut_blocks};
 use super::{FailedRecord, JobError, JobProgress, JobStage, JobSummary, slices};
-use crate::blocks::Placement;
+use crate::datasets::Placement;
 use crate::handle::Client;
 use roundtable_compute::programs::{ProgramError, Shape};
 use roundtable_compute::sort::{Fingerprint, RunPart};

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
-use crate::blocks::{BlockTransfer, Placement};
+use crate::datasets::{BlockTransfer, Placement};
 use crate::handle::Client;
 use roundtable_core::id::NodeId;
 use roundtable_net::Rpc;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use crate::blocks::BLOCK_LIMIT;
+use crate::datasets::BLOCK_LIMIT;
 use crate::handle::Client;
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::dataset::{Block, Format, MAX_BLOCK_BYTES};

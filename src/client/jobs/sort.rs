@@ -24,7 +24,7 @@ use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
 use super::stream::MadeRuns;
-use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, Placement, give_up, keeping_alive};
+use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, Placement, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;

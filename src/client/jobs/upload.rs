@@ -6,7 +6,7 @@
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-use crate::blocks::DatasetError;
+use crate::datasets::DatasetError;
 use crate::handle::{Client, Outcome};
 use roundtable_compute::programs::{MAX_COMPONENT_BYTES, ProgramError};
 use roundtable_core::dataset::Format;

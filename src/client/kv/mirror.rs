@@ -40,7 +40,7 @@ impl<R: Rpc> Client<R> {
     /// caught up.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// let mut web = client.mirror("web/").max_bytes(1 << 20).await?;
     /// loop {
     ///     println!("{} servers, current: {}", web.len(), web.is_current());
@@ -315,7 +315,7 @@ impl<T> Mirror<T> {
     /// keys as new. Several changes of a key appear as one. Cancelling the future loses no change.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// let mut web = client.json::<String>().mirror("web/").await?;
     /// loop {
     ///     for change in web.changes().await? {

@@ -1,8 +1,8 @@
 //! Keys: get, put and delete, and on them scans, writes of many keys, watches, caches, typed values and collections.
 
 // These come first on the page of `Client`.
+pub(super) mod atomic_scan;
 mod keys;
-pub(super) mod moment;
 pub(super) mod watch;
 
 pub(super) mod any_kind;

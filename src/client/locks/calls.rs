@@ -19,8 +19,8 @@ impl<R: Rpc> Client<R> {
     /// The lock of this name. Locks and keys have separate namespaces: a lock may have the name of a key.
     ///
     /// ```
-    /// # use crate::LockError;
-    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
+    /// # use roundtable_client::LockError;
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
     /// # -> Result<(), LockError> {
     /// use std::time::Duration;
     ///

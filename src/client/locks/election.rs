@@ -183,8 +183,8 @@ impl<R: Rpc> Client<R> {
     /// The election of this name. Its leader is the holder of the lock of the same name.
     ///
     /// ```
-    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
-    /// # -> Result<(), crate::LockError> {
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # -> Result<(), roundtable_client::LockError> {
     /// let election = client.election("scheduler");
     /// let leadership = election.campaign("node-7 at 10.0.0.7:80").await?;
     /// assert_eq!(election.leader().await?.unwrap().token, leadership.token());

@@ -23,7 +23,7 @@ use roundtable_wire::Consistency;
 /// transaction over two partitions. The handle is cheap to clone, and doesn't keep the lock.
 ///
 /// ```no_run
-/// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let guard = client.lock("{ada}").acquire().await?;
 /// let held = guard.held();
 /// if held.get("{ada}/paid").await?.is_none() {

@@ -32,7 +32,7 @@ impl<R: Rpc> Client<R> {
     /// [`Registration::restore`] decides this itself:
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// let lease = std::time::Duration::from_secs(5);
     /// let mut me = client.register("web/1", "10.0.0.7:80").lease(lease).await?;
     /// loop {

@@ -136,8 +136,8 @@ impl<R: Rpc> Client<R> {
     /// name. If clients give different numbers, the smaller one applies while both are present.
     ///
     /// ```
-    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
-    /// # -> Result<(), crate::LockError> {
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # -> Result<(), roundtable_client::LockError> {
     /// let downloads = client.semaphore("downloads", 3);
     /// let permit = downloads.acquire().await?;
     /// // At most three of these run in the whole swarm. Each grant has a token of its own, higher than all before.
@@ -156,8 +156,8 @@ impl<R: Rpc> Client<R> {
     /// A lock for many readers or one writer.
     ///
     /// ```
-    /// # async fn example<R: crate::Rpc>(client: crate::Client<R>)
-    /// # -> Result<(), crate::LockError> {
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # -> Result<(), roundtable_client::LockError> {
     /// let catalogue = client.rw_lock("catalogue");
     /// let (one, other) = (catalogue.read().await?, catalogue.read().await?);
     /// drop((one, other));

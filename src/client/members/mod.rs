@@ -37,7 +37,7 @@ impl<R: Rpc> Client<R> {
     /// The swarm's members, to list or to watch. They come from gossip, so they need no quorum.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::Error> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
     /// let mut events = client.members().label("role", "web").watch();
     /// while let Some(event) = events.next().await {
     ///     println!("{:?}", event?);

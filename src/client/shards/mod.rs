@@ -70,7 +70,7 @@ impl<R: Rpc> Client<R> {
     /// The pool of this name: processes that divide the shards of some work among themselves.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::ShardError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::ShardError> {
     /// // Each server. The function runs once for each shard that this process owns.
     /// let server = client.shards("carts").serve(|mut shard| async move {
     ///     let mut requests = 0;

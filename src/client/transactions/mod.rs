@@ -93,7 +93,7 @@ impl From<KeyError> for TransactionError {
 ///
 /// ```no_run
 /// # use roundtable_client::{Client, Condition, TransactionError};
-/// # async fn example(client: Client<impl crate::Rpc>) -> Result<(), TransactionError> {
+/// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
 /// client
 ///     .transaction()
 ///     .require("seat-12", Condition::Absent)

@@ -50,7 +50,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// ```no_run
     /// # use roundtable_client::{Client, TransactionError};
-    /// # async fn example(client: Client<impl crate::Rpc>) -> Result<(), TransactionError> {
+    /// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
     /// client
     ///     .transact(async |t| {
     ///         let todo = t.get("todo").await?.unwrap_or_default();

@@ -22,7 +22,7 @@ use super::program::{Executable, Instance, Limits, MAX_PROGRAM_NAME_BYTES, Progr
 /// function cannot be interrupted, so an endless loop occupies one of the node's processors for good.
 ///
 /// ```
-/// # use crate::programs::{Program, sum};
+/// # use roundtable_compute::programs::{Program, sum};
 /// let lengths = Program::new("line-lengths", 1)
 ///     .map(|record, out| out.pair(record.len().to_string().as_bytes(), &1u64.to_le_bytes()))
 ///     .combine(|_, values, value| value.extend_from_slice(&sum(values).to_le_bytes()))

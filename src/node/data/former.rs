@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use super::{Data, HeldData, SwarmFile};
-use crate::reach::is_near;
+use crate::machine::reach::is_near;
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::data_dir::{DataError, FileError};
 use roundtable_core::hidden::Hidden;

@@ -16,6 +16,7 @@ mod closing;
 mod former;
 mod kept;
 mod older;
+pub(crate) mod restoring;
 mod superseded;
 
 use std::collections::{BTreeSet, VecDeque};

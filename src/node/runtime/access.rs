@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Runtime;
 use crate::NodeEvent;
-use crate::inbox::Respond;
+use crate::runtime::inbox::Respond;
 use roundtable_core::access::{AccessList, ListError, Secret};
 use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;

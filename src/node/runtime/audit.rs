@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Runtime;
-use crate::inbox::Respond;
+use crate::runtime::inbox::Respond;
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{AUDIT, Rights};
 use roundtable_core::id::{NodeId, PartitionId, Version};

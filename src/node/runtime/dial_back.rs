@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
 use super::NodeSignals;
-use crate::rpc::NodeRpc;
+use crate::runtime::rpc::NodeRpc;
 use roundtable_client::Client;
 use roundtable_client::connection::new_client;
 use roundtable_client::health::inbound::can_be_dialled;

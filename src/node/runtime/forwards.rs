@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::inbox::{Refusals, Respond};
+use crate::runtime::inbox::{Refusals, Respond};
 use roundtable_client::internal::SendWindows;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Clock;

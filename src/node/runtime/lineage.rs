@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::{ASK_TIMEOUT, Runtime};
 use crate::NodeEvent;
-use crate::inbox::Input;
+use crate::runtime::inbox::Input;
 use roundtable_client::internal::descent_at;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::vec_map::VecMap;

@@ -3,7 +3,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::*;
-use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
+use crate::runtime::inbox::{
+    self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES,
+};
 use crate::services::Services;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{decode, encode};

@@ -4,8 +4,8 @@
 //! own work. Those that ask other members use a client, so tests run them without a node. The callers' side of each
 //! module has the same name in `roundtable-client`.
 
-mod blocks;
 mod channels;
+mod datasets;
 mod invite;
 mod jobs;
 mod shards;
@@ -24,8 +24,8 @@ pub(crate) use jobs::Programs;
 pub use jobs::{Launcher, Offer, Offers};
 pub use shards::ShardQueues;
 
-use blocks::{Blocks, Scrub};
 use channels::Mailboxes;
+use datasets::{Blocks, Scrub};
 use invite::InvitationService;
 use jobs::{Assignments, WorkQueue, Worker};
 use roundtable_client::Client;
@@ -100,7 +100,7 @@ impl Services {
     ) {
         let blocks = || Arc::clone(&self.blocks);
         let stop = || stop.clone();
-        tasks.spawn(boxed(blocks::tend(me, new_client(), blocks(), stop())));
+        tasks.spawn(boxed(datasets::tend(me, new_client(), blocks(), stop())));
         tasks.spawn(boxed(Scrub { blocks: blocks(), stop: stop() }.run()));
         let worker = Worker {
             me,

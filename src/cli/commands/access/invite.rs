@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args};
 use super::Terms;
 use crate::commands::Command;
 use crate::connect::{Target, connect_to_main};
-use crate::machine::signals::{self, Signals};
+use crate::local::signals::{self, Signals};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};

@@ -13,7 +13,7 @@ use crate::connect::current::Arrival;
 use crate::connect::known::{Known, Swarm, marked_id};
 use crate::connect::logins::{Logins, id, with_members};
 use crate::connect::search::Guest;
-use crate::machine::{inherited, state};
+use crate::local::{inherited, state};
 use crate::options::given::given;
 use crate::os;
 use crate::output::advice::followed_by;

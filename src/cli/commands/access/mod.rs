@@ -19,7 +19,7 @@ pub(crate) use ticket::Ticket;
 
 use crate::connect::Client;
 use crate::connect::logins::with_members;
-use crate::machine::user_file::{Readers, UserFile, is_stdout};
+use crate::local::user_file::{Readers, UserFile, is_stdout};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::report::names::named_view;

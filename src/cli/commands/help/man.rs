@@ -12,7 +12,7 @@ use clap::{Arg, ArgAction, Args};
 
 use crate::commands::Guide;
 use crate::connect::Target;
-use crate::machine::user_file::{Readers, UserFile};
+use crate::local::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, write_line};
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
-use crate::machine::signals::interruptible;
+use crate::local::signals::interruptible;
 use crate::options::input::Key;
 use crate::output::entry::{not_found, note_if_pattern};
 use crate::output::exit::{Code, Failure};

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::commands::Command;
-use crate::commands::operate::transfer::whole;
+use crate::commands::admin::import_export::whole;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::advice::followed_by;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::connect::{Client, Target, connect};
-use crate::machine::signals::Signals;
-use crate::machine::{host_name, inherited};
+use crate::local::signals::Signals;
+use crate::local::{host_name, inherited};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Launch, passed_on};

@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::commands::Command;
 use crate::connect::{Session, Target, connect};
-use crate::machine::signals::{Signal, Signals, interruptible};
+use crate::local::signals::{Signal, Signals, interruptible};
 use crate::options::input::{Key, Source};
 use crate::os::words::ON_COMMANDS;
 use crate::output::entry::written;

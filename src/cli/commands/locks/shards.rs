@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::machine::signals::{Signal, Signals};
+use crate::local::signals::{Signal, Signals};
 use crate::options::input::Key;
 use crate::os::{self, words::ON_COMMANDS};
 use crate::output::exit::{Code, Failure};
@@ -115,7 +115,7 @@ impl Shards {
             failure: OnceLock::new(),
         });
         let name = self.note.unwrap_or_else(|| {
-            format!("{} ({})", crate::machine::host_name().unwrap_or_default(), std::process::id())
+            format!("{} ({})", crate::local::host_name().unwrap_or_default(), std::process::id())
         });
         let mut member = member(pool, &commands)
             .name(name)

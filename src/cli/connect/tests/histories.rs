@@ -14,10 +14,10 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::{Arrival, Asked, Known, Saved, choose, id, machine};
+use crate::commands::nodes::up::Up;
+use crate::commands::nodes::up::plan::{MeantSwarm, Purpose};
 use crate::commands::parsed;
-use crate::commands::run::up::Up;
-use crate::commands::run::up::plan::{MeantSwarm, Purpose};
-use crate::machine::ports::{KeptPorts, OtherNode};
+use crate::connect::ports::{KeptPorts, OtherNode};
 use roundtable_core::id::SwarmId;
 use roundtable_core::seeds::seeds;
 

@@ -9,7 +9,7 @@ use super::current::Arrival;
 use super::known::Known;
 use super::logins::Logins;
 use super::saved::Saved;
-use crate::machine::service::{End, Record};
+use crate::systemd::{End, Record};
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};

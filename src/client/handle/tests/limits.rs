@@ -1,7 +1,7 @@
 //! Takes the limits of keys, transactions, locks and datasets one too far, and finds each named in the error.
 
 use super::*;
-use crate::blocks::publish;
+use crate::datasets::publish;
 use roundtable_core::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_state_machine::{

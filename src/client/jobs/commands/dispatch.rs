@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::journal::Entry;
 use super::queue::{Queue, Step, Task};
 use super::{CommandInput, CommandJob, CommandNotice, Journal, version};
-use crate::blocks::{DatasetError, Placement};
+use crate::datasets::{DatasetError, Placement};
 use crate::handle::Error;
 use crate::jobs::coordinator::{self, LOOK_INTERVAL, UNREACHABLE_LIMIT, linked_workers};
 use crate::jobs::{FailedRecord, JobError, JobProgress, JobStage, JobSummary};

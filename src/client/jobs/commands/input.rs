@@ -11,7 +11,7 @@ use futures::stream::{self, BoxStream};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
-use crate::blocks::BlockTransfer;
+use crate::datasets::BlockTransfer;
 use crate::jobs::JobError;
 use roundtable_compute::table::Cells;
 use roundtable_core::codec;

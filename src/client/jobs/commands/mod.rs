@@ -26,7 +26,7 @@ pub use input::CommandInput;
 pub use journal::Journal;
 
 use super::{JobError, JobProgress, JobSummary, coordinator};
-use crate::blocks::{BlockTransfer, Placement};
+use crate::datasets::{BlockTransfer, Placement};
 use crate::handle::Client;
 use dispatch::Dispatch;
 use roundtable_compute::programs::Limits;

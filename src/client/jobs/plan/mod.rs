@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::blocks::Placement;
+use crate::datasets::Placement;
 use roundtable_compute::sort::RunPart;
 use roundtable_core::dataset::MAX_BLOCK_BYTES;
 use roundtable_core::id::NodeId;

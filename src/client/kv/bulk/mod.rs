@@ -42,7 +42,7 @@ impl<R: Rpc> Client<R> {
     /// writes. Under a lock, write with [`LockGuard::held`](crate::LockGuard::held).
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::BulkError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::BulkError> {
     /// client.put_many((0..1_000_000).map(|seat| (format!("seats/{seat}"), "free"))).await?;
     /// assert_eq!(client.delete_prefix("seats/").await?, 1_000_000);
     /// # Ok(())

@@ -164,7 +164,7 @@ impl<R: Rpc> Client<R> {
     /// idle cache sends nothing and delays nobody.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::Error> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
     /// let flags = client.cached(16 << 20);
     /// let is_on = flags.get("flags/new-checkout").await?.is_some();
     /// # Ok(())

@@ -15,7 +15,7 @@ use roundtable_state_machine::joined;
 /// A reliable queue keeps each job in the swarm until it is done. After a crash, the worker finds it in its own list:
 ///
 /// ```no_run
-/// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+/// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
 /// let (jobs, mine) = (client.list("{mail}/jobs"), client.list("{mail}/worker-1"));
 /// jobs.push_back("greet ada").await?;
 /// while let Some(job) = jobs.move_to(&mine).wait(std::time::Duration::MAX).await? {

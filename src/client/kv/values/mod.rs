@@ -16,9 +16,9 @@ use serde::de::DeserializeOwned;
 pub use scoped::{AttemptValues, HeldValues};
 
 use super::any_kind::AnyChange;
+use super::atomic_scan::ScanError;
 use super::bulk::{BulkError, put_in_rounds};
 use super::listing::ListOptions;
-use super::moment::ScanError;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
@@ -35,7 +35,7 @@ impl<R: Rpc> Client<R> {
     /// [`Attempt::json`](crate::Attempt::json).
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// let ports = client.json::<Vec<u16>>();
     /// ports.put("config/ports", &vec![80, 443]).await?;
     /// assert_eq!(ports.get("config/ports").await?, Some(vec![80, 443]));
@@ -117,7 +117,7 @@ impl<T: 'static> Values<T> {
     /// As [`Client::scan_atomic`]: all keys with a prefix as they were at one moment, or none.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::KeyError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
     /// for (key, limit) in client.json::<u32>().scan_atomic("limits/").await? {
     ///     println!("{} = {limit}", key.escape_ascii());
     /// }

@@ -15,7 +15,7 @@ impl Held {
     /// [`Client::json`](crate::Client::json) under the lock.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let guard = client.lock("carts/ada").acquire().await?;
     /// let carts = guard.held().json::<Vec<String>>();
     /// let mut cart = carts.get("carts/ada").await?.unwrap_or_default();
@@ -75,7 +75,7 @@ impl<R: Rpc> Attempt<R> {
     /// [`Client::json`](crate::Client::json) in the transaction.
     ///
     /// ```no_run
-    /// # async fn example(client: crate::Client) -> Result<(), crate::TransactionError> {
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::TransactionError> {
     /// client
     ///     .transact(|attempt| async move {
     ///         let carts = attempt.json::<Vec<String>>();

@@ -40,7 +40,7 @@ use memory::{Memory, MemoryShare};
 use merge::MergeRange;
 use queue::Assignment;
 use reduce::ReduceRange;
-use roundtable_client::blocks::BlockTransfer;
+use roundtable_client::datasets::BlockTransfer;
 use roundtable_client::jobs::MAX_SLOTS;
 use roundtable_client::{Client, DatasetError};
 use roundtable_core::id::{JobId, NodeId, SwarmId};

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::Service;
 use roundtable_client::DatasetError;
-use roundtable_client::blocks::BlockTransfer;
+use roundtable_client::datasets::BlockTransfer;
 use roundtable_core::dataset::{Block, BlockId, BlockInfo};
 use roundtable_core::id::DatasetId;
 use roundtable_net::future::boxed;

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Programs, WorkQueue, Worker};
-use crate::services::blocks::tests::{read, write};
+use crate::services::datasets::tests::{read, write};
 use crate::services::testing::Members;
 use roundtable_client::internal::testing::{client_over, node};
 use roundtable_client::{Client, MIN_JOB_MEMORY, SortError, SortSummary};

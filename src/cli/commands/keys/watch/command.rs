@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::{Steps, Watched};
-use crate::commands::operate::transfer::export_to_file;
+use crate::commands::admin::import_export::export_to_file;
 use crate::connect::Session;
 use crate::output::entry::readable;
 use crate::output::exit::Failure;

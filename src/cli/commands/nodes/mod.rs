@@ -1,0 +1,8 @@
+//! Commands that start and end a node, or run beside one.
+
+pub(crate) mod demo;
+pub(crate) mod leave;
+pub(crate) mod offer;
+pub(crate) mod serve;
+pub(crate) mod stop;
+pub(crate) mod up;

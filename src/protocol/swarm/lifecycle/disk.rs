@@ -1,0 +1,104 @@
+//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike, except that a
+//! full disk takes deletions.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::swarm::JoinedSwarm;
+use crate::{NodeEvent, Output};
+use roundtable_core::id::PartitionId;
+use roundtable_core::time::Timestamp;
+use roundtable_replication::Driver;
+use roundtable_wire::Refusal;
+
+/// For how long clients are told to try again when the disks of other replicas accept no writes: those may only have
+/// stalled for a moment. Shorter than the deadline of a client.
+const OTHERS_GRACE: Duration = Duration::from_secs(2);
+
+/// Why disks accept no writes, if they do not.
+#[derive(Debug, Default)]
+pub(crate) struct DiskState {
+    full: bool,
+    stalled: bool,
+    /// The first and the last of the recent refusals because of the disks of other replicas.
+    others: Option<(Timestamp, Timestamp)>,
+}
+
+impl DiskState {
+    /// What to tell a client whose write the disks do not accept.
+    pub(crate) fn refusal(&mut self, now: Timestamp) -> Refusal {
+        let may_pass = !self.full && (self.stalled || self.others_refuse_for(now) < OTHERS_GRACE);
+        if may_pass { Refusal::Overloaded } else { Refusal::StorageFull }
+    }
+
+    fn others_refuse_for(&mut self, now: Timestamp) -> Duration {
+        let recent = self.others.filter(|(_, last)| now.since(*last) < OTHERS_GRACE);
+        let first = recent.map_or(now, |(first, _)| first);
+        self.others = Some((first, now));
+        now.since(first)
+    }
+
+    fn hangs(&self) -> bool {
+        self.stalled && !self.full
+    }
+
+    fn set(&mut self, full: bool, stalled: bool, driver: &mut Driver, outputs: &mut VecDeque<Output>) {
+        let hung = self.hangs();
+        self.full = full;
+        self.stalled = stalled;
+        driver.set_full(full || stalled);
+        if self.hangs() != hung {
+            let event = if hung { NodeEvent::StorageAnswers } else { NodeEvent::StorageHangs };
+            outputs.push_back(Output::Event(event));
+        }
+    }
+}
+
+impl JoinedSwarm {
+    /// The disk is full, or has free space again.
+    pub(crate) fn set_full(&mut self, full: bool) {
+        self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
+    }
+
+    /// Whether the disk is full, or the directory is gone. Unlike a stall, that doesn't pass by itself.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.disk.full
+    }
+
+    /// Notes how many bytes the log can still take on a full disk.
+    pub fn set_reserve(&mut self, bytes: u64) {
+        let bytes = if self.disk.stalled { 0 } else { bytes };
+        self.driver.set_reserve(usize::try_from(bytes).unwrap_or(usize::MAX));
+    }
+
+    /// The store needs a snapshot of a partition, but may have no space for it.
+    pub fn save_snapshot(&mut self, partition: PartitionId) {
+        self.driver.save_snapshot(partition);
+    }
+
+    /// The disk has stalled, or works again.
+    pub(crate) fn set_stalled(&mut self, stalled: bool) {
+        if self.disk.stalled != stalled {
+            self.disk.set(self.disk.full, stalled, &mut self.driver, &mut self.outputs);
+        }
+    }
+
+    /// Whether the disk has stalled, and not because it is full.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.disk.hangs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_try_again_unless_disks_stay_full() {
+        let at = |ms: u64| Timestamp::from_micros(ms * 1000);
+        let mut disk = DiskState::default();
+        let refusals = [0, 1500, 2500, 9000].map(|ms| disk.refusal(at(ms)) == Refusal::StorageFull);
+        assert_eq!(refusals, [false, false, true, false]);
+        assert_eq!(DiskState { full: true, ..DiskState::default() }.refusal(at(0)), Refusal::StorageFull);
+    }
+}

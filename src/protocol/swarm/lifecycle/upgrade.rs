@@ -1,0 +1,137 @@
+//! Finishes an upgrade, without a central node.
+//!
+//! 1. A member is asked to finish, or hears that another member has a higher level. It saves that level, so that no older
+//!    binary starts with its directory any more, and then tells the others.
+//! 2. Each leader raises its partition once all its replicas are on members that have told it so. It adds no replica on
+//!    another member. So no disk ever holds anything above its level.
+//!
+//! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
+//!
+//! **The floor.** A swarm below [`Level::FLOOR`] takes the same steps up to that level, without being asked. Its leaders
+//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use crate::Output;
+use crate::swarm::JoinedSwarm;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::time::Timestamp;
+use roundtable_ring::Host;
+use roundtable_wire::{Description, Facts, Message, NodeName};
+
+impl JoinedSwarm {
+    /// The level of the swarm, as it is on this node's disk.
+    pub fn level(&self) -> Level {
+        self.facts.own().level
+    }
+
+    /// Starts to save a level, if it is higher and this binary knows it.
+    pub(crate) fn finish(&mut self, level: Level) {
+        if self.level() < level && level <= self.facts.binary() {
+            self.outputs.push_back(Output::SaveLevel(level));
+        }
+    }
+
+    /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
+    /// keeps its format, and a binary that is too old for a link can take this node's place again.
+    pub(crate) fn raise_to_floor(&mut self, now: Timestamp) {
+        if self.level() >= Level::FLOOR || !self.facts.keeps_floor() {
+            return;
+        }
+        let mut members = BTreeSet::new();
+        members.extend(self.groups().flat_map(|group| [group.voters, group.learners].concat()));
+        // A joiner begins at level 1, whatever the swarm has, and may not know the members yet. A visitor changes nothing.
+        if members.is_empty() && !(self.placement.has(self.me) && self.placement.is_steady(now)) {
+            return;
+        }
+        // In a large swarm, a node has links only with a few members beyond those of its groups.
+        if !self.is_sparse() {
+            let present = self.members.all().filter(|it| it.state.is_present() && it.weight > 0);
+            members.extend(present.map(|member| member.node).chain(self.members.missing()));
+        }
+        members.retain(|node| !self.members.is_given_up(*node));
+        let linked = members.iter().filter(|node| **node == self.me || self.peers.is_linked(**node));
+        if 2 * linked.count() > members.len() {
+            self.finish(Level::FLOOR);
+        }
+    }
+
+    /// The level is on the disk.
+    pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
+        if self.facts.raise_level(level) {
+            self.members.gossip_mut().set_level(level, now);
+            self.placement.mark_stale();
+            self.repeat_facts();
+            self.placement.reconcile_soon(now);
+        }
+    }
+
+    /// A member has told its facts.
+    pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
+        self.finish(facts.level);
+        self.hear_growth(facts.growth, now);
+        let would_win = |known: &&Host| known.start >= facts.host.start && **known != facts.host;
+        if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
+            self.ask_to_refute(from, known.clone());
+        }
+        self.note_host(from, facts.host.clone(), facts.name.clone());
+        if self.peers.is_stopping(from) {
+            self.hear_stop(from);
+        }
+        if self.facts.hear(from, facts) {
+            self.placement.reconcile_soon(now + crate::swarm::STEP_INTERVAL);
+        }
+    }
+
+    /// Tells all linked members this node's facts.
+    pub(crate) fn repeat_facts(&mut self) {
+        for node in self.peers.linked().collect::<Vec<_>>() {
+            self.tell_facts(node);
+        }
+    }
+
+    /// Notes this node's Redis port, and returns those of the linked members.
+    pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
+        if self.facts.set_redis(own) {
+            self.repeat_facts();
+        }
+        self.peers.linked().filter_map(|node| Some((node, self.facts.redis_of(node)?))).collect()
+    }
+
+    pub(crate) fn tell_facts(&mut self, to: NodeId) {
+        if !self.members.is_listening() {
+            self.tell_policy(to);
+            let profile = self.profiles.about(self.id, [self.me]);
+            self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
+            let message = Message::Facts { swarm: self.id, facts: self.facts.own().clone() };
+            self.outputs.push_back(Output::Send { to, message });
+        }
+    }
+
+    /// This node and the others that have told a name.
+    pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
+        let own = self.facts.own().name.iter().map(|name| (&self.me, name));
+        let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
+        known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
+    }
+
+    pub(crate) fn describe(&self) -> Description {
+        let level_of =
+            |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
+        let partitions = self.driver.replicas().filter_map(level_of).collect();
+        Description {
+            program: self.facts.binary(),
+            facts: self.facts.own().clone(),
+            partitions,
+            hosts: self
+                .hosts
+                .current(&self.facts, &self.links, &self.members, &self.peers)
+                .into_iter()
+                .collect(),
+            disk_hangs: self.disk_hangs(),
+            has_older_clients: false,
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Where the members run.
+//!
+//! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
+//! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
+//! older binary would move the replicas back.
+//!
+//! **A member's own word wins.** Its host and its profile bear its incarnation in gossip, and the highest counts. A member
+//! that hears of another run with its incarnation or a higher one, as after a rollback of its disk, outbids that.
+
+use std::collections::BTreeSet;
+
+use super::metadata::MemberFacts;
+use super::peers::Peers;
+use crate::Output;
+use crate::swarm::{JoinedSwarm, KnownMembers, MemberNotes, NeededLinks, Profiles};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_ring::{Host, Hosts};
+use roundtable_wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
+
+/// Where the other members run, and their names.
+#[derive(Debug)]
+pub(crate) struct KnownHosts {
+    me: NodeId,
+    swarm: SwarmId,
+    // Invariant: this node is not among them: its facts have its host.
+    of: Hosts,
+    names: VecMap<NodeId, NodeName>,
+    /// The member that this node last compared them with.
+    told_to: Option<NodeId>,
+}
+
+impl KnownHosts {
+    pub(crate) fn new(me: NodeId, swarm: SwarmId) -> Self {
+        Self { me, swarm, of: Hosts::new(), names: VecMap::new(), told_to: None }
+    }
+
+    fn resume(&mut self, others: Hosts, names: Vec<(NodeId, NodeName)>) {
+        self.of = others;
+        self.names = names.into_iter().collect();
+    }
+
+    pub(crate) fn check_invariants(&self) -> Checked {
+        ensure!(!self.of.contains_key(&self.me));
+        Ok(())
+    }
+
+    pub(crate) fn others(&self) -> &Hosts {
+        &self.of
+    }
+
+    pub(crate) fn names(&self) -> &VecMap<NodeId, NodeName> {
+        &self.names
+    }
+
+    /// The host and the name of a member, this node included.
+    pub(crate) fn get<'a>(
+        &'a self,
+        node: NodeId,
+        facts: &'a MemberFacts,
+    ) -> Option<(&'a Host, Option<&'a NodeName>)> {
+        if node == self.me {
+            return Some((&facts.own().host, facts.own().name.as_ref()));
+        }
+        Some((self.of.get(&node)?, self.names.get(&node)))
+    }
+
+    /// Notes where a member runs, and its name. Returns whether that is news.
+    fn note(&mut self, node: NodeId, host: Host, name: Option<NodeName>, profiles: &mut Profiles) -> bool {
+        let has_room = self.of.len() < MAX_SHOWN_MEMBERS || self.of.contains_key(&node);
+        if node == self.me || !has_room {
+            return false;
+        }
+        profiles.note_run(node, host.start, self.of.get(&node).is_none_or(|known| known.start != host.start));
+        if self.of.get(&node) == Some(&host) && self.names.get(&node) == name.as_ref() {
+            return false;
+        }
+        self.of.insert(node, host);
+        match name {
+            Some(name) => self.names.insert(node, name),
+            None => self.names.remove(&node),
+        };
+        true
+    }
+
+    pub(crate) fn is_durable(&self, node: NodeId, facts: &MemberFacts) -> bool {
+        self.get(node, facts).is_some_and(|(host, _)| host.durable)
+    }
+
+    /// The messages with the profiles and hosts of these members.
+    pub(crate) fn about(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        facts: &MemberFacts,
+        members: &KnownMembers,
+        profiles: &Profiles,
+    ) -> Vec<Message> {
+        let known = |node| self.get(node, facts).map(|(host, name)| (node, host.clone(), name.cloned()));
+        let nodes = nodes.filter(|node| *node != self.me || !members.is_listening());
+        let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
+        let mut messages = profiles.about(self.swarm, hosts.iter().map(|(node, ..)| *node));
+        messages.push(Message::Hosts { swarm: self.swarm, hosts });
+        messages
+    }
+
+    /// The hosts as the members have told them, this node's included.
+    pub(crate) fn told(&self, facts: &MemberFacts) -> Hosts {
+        let others = self.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
+        others.chain([(self.me, facts.own().host.clone())]).collect()
+    }
+
+    /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
+    pub(crate) fn current(
+        &self,
+        facts: &MemberFacts,
+        links: &NeededLinks,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> Hosts {
+        let mut hosts = self.told(facts);
+        let here = hosts
+            .iter()
+            .filter(|(node, _)| links.is_here(**node, members, peers))
+            .map(|(_, host)| host.clone());
+        let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
+        for (_, host) in hosts.iter_mut().filter(|(node, _)| !links.is_here(**node, members, peers)) {
+            if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
+                host.machine = Some(name.clone());
+            }
+        }
+        hosts
+    }
+
+    /// Forgets the hosts of nodes that are no members. Returns the linked member whose turn it is to compare the rest.
+    pub(crate) fn tidy_up(
+        &mut self,
+        members: &KnownMembers,
+        peers: &Peers,
+        profiles: &mut Profiles,
+    ) -> Option<NodeId> {
+        let staying: BTreeSet<NodeId> = members.staying().collect();
+        self.of.retain(|node, _| staying.contains(node) || peers.is_linked(*node));
+        self.names.retain(|node, _| self.of.contains_key(node) || members.get(*node).is_some());
+        profiles.retain(|node| self.of.contains_key(&node) || members.get(node).is_some());
+        let later = peers.linked().find(|node| *node > self.told_to.unwrap_or(self.me));
+        self.told_to = Some(later.or(peers.linked().next())?);
+        self.told_to
+    }
+
+    /// The hosts that count for placement; `None` below level 2.
+    pub(crate) fn placing(
+        &self,
+        facts: &MemberFacts,
+        links: &NeededLinks,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> Option<Hosts> {
+        facts
+            .own()
+            .level
+            .spreads_replicas()
+            .then(|| members.of_holders(self.current(facts, links, members, peers)))
+    }
+}
+
+impl JoinedSwarm {
+    /// Continues with what this node knew about the members before it restarted.
+    pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts, notes: MemberNotes) {
+        if let Some(before) = hosts.remove(&self.me) {
+            self.facts.resume(before);
+        }
+        self.hosts.resume(hosts, notes.names);
+        self.members.past = notes.past;
+        self.start_phase = if notes.is_joining { StartPhase::Joining } else { StartPhase::Returning };
+        self.placement.mark_stale();
+    }
+
+    pub(crate) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
+        if self.hosts.note(node, host, name, &mut self.profiles) {
+            self.placement.mark_stale();
+            self.pass_host_on(node);
+        }
+    }
+
+    pub(crate) fn pass_host_on(&mut self, node: NodeId) {
+        if self.is_sparse() && self.hosts.others().contains_key(&node) {
+            self.news.hosts.insert(node);
+        }
+    }
+
+    /// A member has passed on what it knows.
+    pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>, now: Timestamp) {
+        for (node, host, name) in hosts {
+            if node == self.me {
+                if host != self.facts.own().host {
+                    self.members.gossip_mut().outbid_earlier_run(host.start, now);
+                }
+                continue;
+            }
+            if self.peers.is_linked(node)
+                && self.hosts.others().get(&node).is_some_and(|it| it.start < host.start)
+            {
+                self.ask_to_refute(node, host);
+                continue;
+            }
+            // An older binary keeps no names on its disk.
+            let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
+                (known.start, known_name.is_some()) < (host.start, name.is_some())
+                    && !self.peers.is_linked(node)
+            };
+            if self.hosts.get(node, &self.facts).is_none_or(is_newer) {
+                self.note_host(node, host, name);
+            }
+        }
+    }
+
+    /// Tells a linked member what others say of it, because that would win over its own word.
+    pub(crate) fn ask_to_refute(&mut self, node: NodeId, said: Host) {
+        let message = Message::Hosts { swarm: self.id, hosts: vec![(node, said, None)] };
+        self.outputs.push_back(Output::Send { to: node, message });
+    }
+
+    /// Announces this node's host and profile again if gossip has given it another incarnation.
+    pub(crate) fn follow_incarnation(&mut self) {
+        let me =
+            self.members.get(self.me).filter(|me| me.state.is_present() && !planted(Mutation::RunNotRefuted));
+        if let Some(start) = me.map(|me| me.incarnation)
+            && self.facts.set_run(start)
+        {
+            self.profiles.set_run(self.me, start);
+            self.repeat_facts();
+        }
+    }
+
+    pub(crate) fn tell_hosts(&mut self, to: NodeId) {
+        let messages = self.hosts.about(
+            std::iter::once(self.me).chain(self.hosts.others().keys().copied()),
+            &self.facts,
+            &self.members,
+            &self.profiles,
+        );
+        self.outputs.extend(messages.into_iter().map(|message| Output::Send { to, message }));
+    }
+
+    /// Sends a member all known hosts. In a large swarm, it sends checksums first, and the hosts only if those differ.
+    pub(crate) fn compare_hosts(&mut self, to: NodeId) {
+        if self.is_sparse() { self.tell_checksums(to, true) } else { self.tell_hosts(to) }
+    }
+}

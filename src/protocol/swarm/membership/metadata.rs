@@ -1,0 +1,136 @@
+//! What this node tells the others about itself, and what they have told.
+
+use std::net::SocketAddr;
+
+use super::peers::Peers;
+use crate::CoreConfig;
+use crate::swarm::KnownMembers;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_replication::{Driver, GroupStatus};
+use roundtable_ring::{Growth, Host};
+use roundtable_wire::Facts;
+
+#[derive(Debug)]
+pub(crate) struct MemberFacts {
+    me: NodeId,
+    /// The level of this binary.
+    binary: Level,
+    // Invariant: own.level <= binary. Neither the level nor the growth goes back.
+    own: Facts,
+    told: VecMap<NodeId, Facts>,
+}
+
+impl MemberFacts {
+    pub(crate) fn new(me: NodeId, level: Level, host: Host, config: &CoreConfig) -> Self {
+        let own =
+            Facts { level, name: config.node_name.clone(), redis: None, host, growth: Growth::default() };
+        Self { me, binary: config.binary, own, told: VecMap::new() }
+    }
+
+    pub(crate) fn check_invariants(&self) -> Checked {
+        ensure!(self.own.level <= self.binary);
+        Ok(())
+    }
+
+    pub(crate) fn binary(&self) -> Level {
+        self.binary
+    }
+
+    /// Whether this binary raises a swarm to the floor. The simulator also runs this code as 0.1.10, which doesn't.
+    pub(crate) fn keeps_floor(&self) -> bool {
+        self.binary > Level::FLOOR
+    }
+
+    pub(crate) fn own(&self) -> &Facts {
+        &self.own
+    }
+
+    /// Returns whether the level is higher than before.
+    pub(crate) fn raise_level(&mut self, level: Level) -> bool {
+        let is_higher = self.own.level < level;
+        self.own.level = self.own.level.max(level);
+        is_higher
+    }
+
+    pub(crate) fn grow(&mut self, growth: Growth) {
+        debug_assert!(self.own.growth < growth);
+        self.own.growth = growth;
+    }
+
+    /// Returns whether the run is another one.
+    pub(crate) fn set_run(&mut self, start: u64) -> bool {
+        std::mem::replace(&mut self.own.host.start, start) != start
+    }
+
+    /// Returns whether the port is news.
+    pub(crate) fn set_redis(&mut self, port: SocketAddr) -> bool {
+        self.own.redis.replace(port) != Some(port)
+    }
+
+    /// Notes where this node ran before it restarted.
+    pub(crate) fn resume(&mut self, before: Host) {
+        let host = &mut self.own.host;
+        host.previous_machine =
+            if before.machine == host.machine { before.previous_machine } else { before.machine };
+    }
+
+    /// Returns whether a member's facts are news.
+    pub(crate) fn hear(&mut self, from: NodeId, facts: Facts) -> bool {
+        let is_news = self.told.get(&from) != Some(&facts);
+        self.told.insert(from, facts);
+        is_news
+    }
+
+    pub(crate) fn redis_of(&self, node: NodeId) -> Option<SocketAddr> {
+        self.told.get(&node)?.redis
+    }
+
+    /// Forgets the facts of nodes that are no members any more.
+    pub(crate) fn forget_former(&mut self, members: &KnownMembers, peers: &Peers) {
+        self.told.retain(|node, _| peers.is_linked(*node) || members.get(*node).is_some());
+    }
+
+    /// Whether a member is known to have this node's level on its disk.
+    pub(crate) fn has_level(&self, node: NodeId) -> bool {
+        self.level_of(node) >= self.own.level
+    }
+
+    fn level_of(&self, node: NodeId) -> Level {
+        if node == self.me {
+            self.own.level
+        } else {
+            self.told.get(&node).map_or(Level::ONE, |facts| facts.level)
+        }
+    }
+
+    /// Raises a partition that this node leads, and whose replicas are not changing. Returns whether that is under way.
+    pub(crate) fn raise_partition(
+        &self,
+        partition: PartitionId,
+        group: &GroupStatus,
+        peers: &Peers,
+        driver: &mut Driver,
+        now: Timestamp,
+    ) -> bool {
+        let replicas = || group.voters.iter().chain(&group.learners).copied();
+        let has_floor =
+            |node| self.level_of(node) >= Level::FLOOR || node != self.me && !peers.is_linked(node);
+        let level = if replicas().all(|node| self.has_level(node)) {
+            if planted(Mutation::EntryBeforeFinish) { self.binary } else { self.own.level }
+        } else if self.keeps_floor() && replicas().all(has_floor) {
+            Level::FLOOR
+        } else {
+            return false;
+        };
+        let is_due = driver.state(partition).is_some_and(|state| state.level() < level);
+        if is_due {
+            driver.raise_level(partition, level, now);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,100 @@
+//! Spreads who leads, and where the members run, through a large swarm.
+//!
+//! A member tells these itself only to the nodes that it is linked with. So each passes on to its neighbours what is new
+//! to it, once. A message may be lost, so on each new link, and with every hello on one, two members compare checksums
+//! of what they know, and send all of it if those differ.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::Output;
+use crate::swarm::JoinedSwarm;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::member::MemberState;
+use roundtable_core::time::Timestamp;
+use roundtable_wire::{Checksums, Message};
+
+/// Least time between two messages with news.
+const NEWS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What is still to be passed on.
+#[derive(Debug, Default)]
+pub(crate) struct PendingNews {
+    pub(crate) leaders: BTreeSet<PartitionId>,
+    pub(crate) hosts: BTreeSet<NodeId>,
+    next: Timestamp,
+}
+
+impl PendingNews {
+    pub(crate) fn next_due(&self) -> Timestamp {
+        if self.leaders.is_empty() && self.hosts.is_empty() { Timestamp::NEVER } else { self.next }
+    }
+}
+
+impl JoinedSwarm {
+    /// Passes the news on, unless it just did.
+    pub(crate) fn tell_news(&mut self, now: Timestamp) {
+        if now < self.news.next_due() {
+            return;
+        }
+        let next = PendingNews { next: now + NEWS_INTERVAL, ..PendingNews::default() };
+        let PendingNews { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
+        // Leave out nodes that are gone: members forget their hosts, and would keep teaching them to each other.
+        hosts.retain(|node| self.members.stays(*node));
+        let leaders = (!leaders.is_empty()).then(|| self.leaders.about(self.id, leaders.into_iter()));
+        let hosts = (!hosts.is_empty())
+            .then(|| self.hosts.about(hosts.into_iter(), &self.facts, &self.members, &self.profiles));
+        for to in self.members.gossip().listeners() {
+            let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
+            self.outputs.extend(messages.map(|message| Output::Send { to, message }));
+        }
+    }
+
+    /// A member has passed on who leads.
+    pub fn hear_leaders(&mut self, leaders: Vec<(PartitionId, u64, NodeId)>) {
+        for (partition, term, leader) in leaders {
+            if self.leaders.get(partition).is_none_or(|(known, _)| known < term) {
+                self.heard_leader(partition, term, leader);
+            }
+        }
+    }
+
+    fn checksums(&self) -> Checksums {
+        let add = |sum, number: u64| crc32c::crc32c_append(sum, &number.to_be_bytes());
+        let leaders = self.leaders.all().iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
+        let staying = self.members.gossip().members().filter(|member| member.state != MemberState::Left);
+        let hosts =
+            staying.filter_map(|member| Some((member.node, self.hosts.get(member.node, &self.facts)?)));
+        let hosts = hosts.fold(0, |sum, (node, (host, name))| {
+            let sum = add(
+                add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start),
+                name.is_some().into(),
+            );
+            // Below level 5, some members may know no profiles, and must still get the same sum.
+            let profile = self.profiles.get(node).filter(|_| self.level().has_profiles());
+            profile.map_or(sum, |it| add(add(sum, it.stops.into()), it.labels.is_empty().into()))
+        });
+        Checksums { leaders, hosts }
+    }
+
+    /// Sends a member the checksums of the known leaders and hosts, so that it can send what differs.
+    pub(crate) fn tell_checksums(&mut self, to: NodeId, reply: bool) {
+        let message = Message::Compare { swarm: self.id, checksums: self.checksums(), reply };
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Sends a member what it may lack.
+    pub(crate) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
+        let ours = self.checksums();
+        if ours.leaders != theirs.leaders {
+            let message = self.leaders.about(self.id, self.leaders.partition_ids());
+            self.outputs.push_back(Output::Send { to, message });
+        }
+        if ours.hosts != theirs.hosts {
+            self.tell_hosts(to);
+        }
+        if ours != theirs && reply {
+            self.tell_checksums(to, false);
+        }
+    }
+}

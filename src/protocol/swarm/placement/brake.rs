@@ -1,0 +1,149 @@
+//! Delays moves of replicas while missing members are likely to return.
+//!
+//! The ring follows from gossip alone, so it drops a member `--replace-after` after its death. But when a switch has
+//! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks a
+//! missing member, a node copies no replica and no block to the members that it knew before:
+//!
+//! - while it [is cut off](roundtable_wire::SwarmView::is_cut_off), and for a while afterwards;
+//! - for `--replace-after` from its restart, if gossip has no word of that member, as after a power cut.
+//!
+//! Waiting can't help a group that has too few voters, or one that is leaving, lost or given up. Such a group goes on.
+//! So do the copies for a member that joins.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::reconcile::PlacementStep;
+use crate::swarm::JoinedSwarm;
+use roundtable_core::id::NodeId;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
+use roundtable_replication::GroupStatus;
+
+/// The least wait after a disturbance, such as the moment for which a restarted node is alone.
+const MIN_WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct MoveBrake {
+    /// `--replace-after`, which bounds every wait.
+    limit: Duration,
+    cut_off_since: Option<Timestamp>,
+    /// The end of the wait after the last outage.
+    outage_wait_ends: Timestamp,
+    /// The end of the wait for members that this node knew before its restart.
+    restart_wait_ends: Timestamp,
+    /// While the brake is on: the members from the moment when it went on.
+    earlier: Option<Arc<BTreeSet<NodeId>>>,
+}
+
+impl MoveBrake {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self {
+            limit,
+            cut_off_since: None,
+            outage_wait_ends: Timestamp::ZERO,
+            restart_wait_ends: Timestamp::ZERO,
+            earlier: None,
+        }
+    }
+
+    pub(crate) fn note_restart(&mut self, now: Timestamp) {
+        if !planted(Mutation::RestartCountsOutage) {
+            self.restart_wait_ends = now + self.limit;
+        }
+    }
+
+    /// Whether a member has joined since the brake went on.
+    pub(crate) fn is_newcomer(&self, node: NodeId) -> bool {
+        self.earlier.as_ref().is_some_and(|earlier| !earlier.contains(&node))
+    }
+
+    /// An operator has given up the missing members.
+    pub(crate) fn release(&mut self) {
+        *self = Self::new(self.limit);
+    }
+
+    /// How long to wait after a disturbance of this length. The longer an outage was, the more rarely nodes redial.
+    pub(crate) fn wait_after(&self, length: Duration) -> Duration {
+        (4 * length).max(MIN_WAIT).min(self.limit)
+    }
+
+    /// Returns whether an outage lasts, or the wait after one.
+    fn follow_outage(&mut self, is_cut_off: bool, now: Timestamp) -> bool {
+        if is_cut_off {
+            self.cut_off_since.get_or_insert(now);
+        } else if let Some(since) = self.cut_off_since.take() {
+            self.outage_wait_ends = self.outage_wait_ends.max(now + self.wait_after(now.since(since)));
+        }
+        is_cut_off || now < self.outage_wait_ends
+    }
+}
+
+impl JoinedSwarm {
+    /// Whether the replacement of missing members waits.
+    pub(crate) fn delays_moves(&self) -> bool {
+        self.brake.earlier.is_some()
+    }
+
+    /// The members that get no copies while the brake is on.
+    pub fn braked_members(&self) -> Option<&Arc<BTreeSet<NodeId>>> {
+        self.brake.earlier.as_ref()
+    }
+
+    /// Call it after each change of the ring, and before groups move.
+    pub(crate) fn update_brake(&mut self, now: Timestamp) {
+        // Members that have stopped in order count too: they are the likeliest to return.
+        let is_cut_off = self.members.missing().next().is_some() && self.view(now).is_cut_off(|_| false);
+        let in_outage =
+            self.brake.follow_outage(is_cut_off, now) && !planted(Mutation::OutageCountsAsAbsence);
+        let may_return = |node: NodeId| {
+            let has_successor = |it| self.successors.is_superseded(it, &self.members, &self.hosts);
+            !self.members.is_given_up(node) && !self.members.get(node).is_some_and(has_successor)
+        };
+        let ring_lacks_one = self.members.missing().any(|node| !self.placement.has(node) && may_return(node));
+        if in_outage && ring_lacks_one || self.awaited_since_restart(now).next().is_some() {
+            self.brake.earlier.get_or_insert_with(|| Arc::new(self.members.staying().collect()));
+        } else {
+            self.brake.earlier = None;
+        }
+    }
+
+    /// The members that this node knew before its restart, has no word of, and still waits for.
+    pub(crate) fn awaited_since_restart(&self, now: Timestamp) -> impl Iterator<Item = NodeId> {
+        let unheard = self.members.unknown().map(|member| member.node);
+        unheard.filter(move |node| now < self.brake.restart_wait_ends && !self.members.is_given_up(*node))
+    }
+
+    /// Whether waiting can't help a group.
+    pub(crate) fn is_urgent(&self, group: &GroupStatus) -> bool {
+        let wanted = self.members.policy().replicas().get().min(self.placement.members().len());
+        group.voters.len() < wanted
+            || group.progress.iter().any(|replica| replica.lost)
+            || group
+                .voters
+                .iter()
+                .any(|node| self.members.is_leaving(*node) || self.members.is_given_up(*node))
+    }
+
+    /// Whether the brake holds a step back.
+    pub(crate) fn is_braked(&self, step: &PlacementStep, group: &GroupStatus, now: Timestamp) -> bool {
+        // A voter that leaves becomes a learner first.
+        let mut replicas = group.voters.iter().chain(&group.learners);
+        if !self.delays_moves() || replicas.any(|node| self.members.is_leaving(*node)) {
+            return false;
+        }
+        let is_urgent = self.is_urgent(group);
+        match step {
+            PlacementStep::AddLearners(nodes) => {
+                !is_urgent && !nodes.iter().all(|node| self.brake.is_newcomer(*node))
+            }
+            PlacementStep::Replace { promote, remove } if promote.is_empty() => {
+                let loses_away = remove.iter().any(|node| self.members.is_away(*node, &self.peers));
+                loses_away && !is_urgent || self.awaited_since_restart(now).any(|node| remove.contains(&node))
+            }
+            // These copy nothing, and give up no copy without another.
+            PlacementStep::Replace { .. } | PlacementStep::Transfer(_) => false,
+        }
+    }
+}

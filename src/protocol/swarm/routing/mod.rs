@@ -1,0 +1,500 @@
+//! Requests about the swarm: answered here, or forwarded to a node that can answer them.
+
+pub(crate) mod admission;
+pub(crate) mod export;
+pub(crate) mod leaders;
+pub(crate) mod notices;
+pub(crate) mod transactions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::JoinedSwarm;
+use super::placement::STEP_INTERVAL;
+use super::routing::transactions::Transactions;
+use crate::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::member::MemberState;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
+use roundtable_replication::{GroupStatus, Outcome};
+use roundtable_ring::Span;
+use roundtable_state_machine::{Answer, Decision, Key, Operation, Query, Reply, Sender, StateMachine};
+use roundtable_wire::{
+    Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
+};
+
+/// The most requests per node that wait for a key to change.
+const MAX_WAITS: usize = 16 * 1024;
+/// The most bytes of values in one answer to [`Request::Glance`].
+const MAX_BATCH_READ_BYTES: usize = 64 * 1024;
+
+/// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
+#[derive(Debug, Default)]
+pub(super) struct WaitDeadlines {
+    // Invariant: both hold the same requests.
+    by_time: BTreeSet<(Timestamp, u64)>,
+    by_request_id: BTreeMap<u64, Timestamp>,
+}
+
+impl WaitDeadlines {
+    pub(super) fn insert(&mut self, due: Timestamp, request_id: u64) {
+        self.by_time.insert((due, request_id));
+        self.by_request_id.insert(request_id, due);
+        debug_assert_eq!(self.by_time.len(), self.by_request_id.len());
+    }
+
+    pub(super) fn remove(&mut self, request_id: u64) {
+        if let Some(due) = self.by_request_id.remove(&request_id) {
+            self.by_time.remove(&(due, request_id));
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Timestamp {
+        self.by_time.first().map_or(Timestamp::NEVER, |(due, _)| *due)
+    }
+
+    pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<u64> {
+        let (_, request_id) = self.by_time.first().copied().filter(|(due, _)| *due <= now)?;
+        self.remove(request_id);
+        Some(request_id)
+    }
+}
+
+/// Where a partition's request is served.
+enum Route {
+    Here,
+    There(NodeId),
+    Nowhere(Refusal),
+}
+
+impl JoinedSwarm {
+    pub(crate) fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
+        if let Request::Glance { swarm, keys, with_values } = *request {
+            let response = if self.id.depth_in(swarm).is_some() {
+                Response::Glances(self.read_batch(keys, with_values, now))
+            } else {
+                Response::Refused(Refusal::OtherSwarm)
+            };
+            self.respond(request_id, response, now);
+        } else if let Err(response) = self.dispatch(request_id, request, now) {
+            self.respond(request_id, *response, now);
+        }
+    }
+
+    fn read_batch(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
+        let mut left = Some(MAX_BATCH_READ_BYTES);
+        let read = |key: Key| {
+            let room = left?;
+            let partition = self.layout.holder_of(&key.name, &self.facts, &self.driver)?;
+            let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
+            let answer = self.driver.read_at_once(partition, &query, now)?;
+            if let Answer::Entry(Some(entry)) = &answer {
+                left = room.checked_sub(entry.value.len());
+            }
+            left.map(|_| answer)
+        };
+        keys.into_iter().map(read).collect()
+    }
+
+    /// Hands the request to the driver or forwards it. `Err`: an immediate response.
+    fn dispatch(
+        &mut self,
+        request_id: u64,
+        mut request: Box<Request>,
+        now: Timestamp,
+    ) -> Result<(), Box<Response>> {
+        let refused = |refusal| Err(Box::new(Response::Refused(refusal)));
+        let recipient = request.recipient();
+        let may_forward = request.mark_forwarded();
+        let (swarm, partition) = match recipient {
+            Recipient::Leader(swarm, partition) | Recipient::Replica(swarm, partition) => (swarm, partition),
+            Recipient::Exporter(node)
+                if node != self.me && may_forward && self.links.reaches(node, &self.members, &self.peers) =>
+            {
+                self.outputs.push_back(Output::Forward { request_id, to: node, request });
+                return Ok(());
+            }
+            Recipient::Exporter(node) => match *request {
+                Request::RenewCache { renewal, .. } if node == self.me => {
+                    self.driver.renew_cache(request_id, *renewal, now);
+                    return Ok(());
+                }
+                Request::RenewCache { .. } => return refused(Refusal::NotLeader { leader: None }),
+                _ => return Err(Box::new(self.piece(&request, now))),
+            },
+            // Batches of renewals are split before they get here; the other requests are answered elsewhere.
+            Recipient::ThisNode => return refused(Refusal::BadRequest("not about one partition".to_owned())),
+        };
+        let Some(division) = self.id.depth_in(swarm).and_then(|depth| self.layout.division().at(depth))
+        else {
+            return refused(Refusal::OtherSwarm);
+        };
+        if division.depth() > self.growth().target() {
+            // The client has heard of the growth first.
+            return refused(Refusal::NotLeader { leader: None });
+        }
+        let Some(span) = division.with_id(partition) else {
+            let why = format!("there is no partition {partition}, only {}", division.count());
+            return refused(Refusal::BadRequest(why));
+        };
+        if let Err(why) = self.layout.check(span, &request, &self.facts) {
+            return refused(Refusal::BadRequest(why));
+        }
+        if self.layout.awaits_split_for(span, &self.driver) {
+            // Any other leader of this partition is of an earlier generation.
+            return refused(Refusal::NotLeader { leader: None });
+        }
+        let stale = matches!(recipient, Recipient::Replica(..));
+        match self.route(partition, stale, may_forward) {
+            Route::Here => {
+                let holds_keys = |holder| self.driver.has_key_lease(partition, holder);
+                let admitted = self.admission.enter(request_id, span, request, holds_keys, now);
+                admitted.map_or(Ok(()), |request| self.serve_at(span, request_id, request, now))
+            }
+            // A damaged replica's answer is better than none.
+            Route::Nowhere(_) if stale && self.driver.reads_damaged(partition) => {
+                self.serve_at(span, request_id, request, now)
+            }
+            Route::There(to) => {
+                self.outputs.push_back(Output::Forward { request_id, to, request });
+                Ok(())
+            }
+            Route::Nowhere(refusal) => refused(refusal),
+        }
+    }
+
+    /// The next bytes of an export that this node keeps.
+    fn piece(&mut self, request: &Request, now: Timestamp) -> Response {
+        let piece = match request {
+            Request::Piece { node, export, offset, .. } if *node == self.me => {
+                self.exports.piece(*export, *offset, now)
+            }
+            _ => None,
+        };
+        piece.map_or(Response::Refused(Refusal::NoExport), Response::Piece)
+    }
+
+    /// Restarts a partition from this node's replica alone, or empty, because the majority is gone for good. `number` is
+    /// the partition's at this depth.
+    pub(crate) fn recover(
+        &mut self,
+        (depth, number): (u8, PartitionId),
+        empty: bool,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        if !self.members.takes_data() {
+            return Err(Refusal::BadRequest("this node holds no data: recover on another one".to_owned()));
+        }
+        let Some(partition) = self.layout.id_of(number, depth, &self.leaders) else {
+            return Err(Refusal::BadRequest(format!("there is no partition {number}")));
+        };
+        if let Some((kept, ..)) = self.kept_by_others().find(|(_, keeper, _)| *keeper == partition) {
+            let kept = self.layout.number_of(kept);
+            let why = format!(
+                "its replica has missed a split, and has keys of partition {kept}: recover that one first"
+            );
+            return Err(Refusal::BadRequest(why));
+        }
+        self.driver.set_level(self.level());
+        let result = if empty {
+            let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
+            self.driver.recover_empty(partition, term, now)
+        } else {
+            self.driver.recover(partition, now)
+        };
+        result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
+        self.brake.release();
+        self.placement.mark_stale();
+        tracing::warn!(partition = %number, empty, "a new generation of the partition begins here");
+        self.placement.reconcile_soon(now + STEP_INTERVAL);
+        Ok(())
+    }
+
+    /// [`Driver::kept_by_others`](roundtable_replication::Driver::kept_by_others), unless they have a leader.
+    fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
+        self.driver
+            .kept_by_others()
+            .filter(|(id, ..)| !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers))
+    }
+
+    /// While the swarm grows: the children that have no leader, and no copy on this node. A view doesn't count children, so
+    /// `recover` learns of one that is lost only from a status.
+    fn missed_children(&self) -> impl Iterator<Item = PartitionId> {
+        let children = self.leaders.partition_ids().skip(self.partitions() as usize);
+        children
+            .filter(|id| {
+                self.members.takes_data()
+                    && self.driver.lacks(*id)
+                    && !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers)
+            })
+            .filter(|_| !planted(Mutation::LostChildUnnamed))
+    }
+
+    /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
+    fn serve_at(
+        &mut self,
+        span: Span,
+        request_id: u64,
+        request: Box<Request>,
+        now: Timestamp,
+    ) -> Result<(), Box<Response>> {
+        let refused = |refusal| Err(Box::new(Response::Refused(refusal)));
+        let depth = self.driver.stale_state(span.id()).map_or(span.depth(), StateMachine::depth);
+        if depth < span.depth() {
+            return refused(Refusal::NotLeader { leader: None });
+        }
+        if depth > span.depth() {
+            let Request::Write { origin, operation, .. } = &*request else { return refused(Refusal::Split) };
+            // An earlier attempt may have been applied before the split.
+            let (origin, transaction) = match (operation.effect().sender, operation) {
+                (Sender::Member, _) | (_, Operation::Abandon { .. }) => {
+                    return self.serve(request_id, request, now);
+                }
+                // The answer that is remembered may be that of the lower half alone, and another renewal does no harm.
+                (_, Operation::Renew { .. }) => return refused(Refusal::Split),
+                (Sender::Client, _) if !planted(Mutation::RetryNotRecalled) => (Some(*origin), None),
+                (
+                    _,
+                    Operation::Commit { id, .. } | Operation::CommitStaged { own: Decision { id, .. }, .. },
+                ) => (None, Some(*id)),
+                _ => return refused(Refusal::Split),
+            };
+            self.driver.propose(span.id(), request_id, origin, Operation::Recall { transaction }, now);
+            return Ok(());
+        }
+        self.serve(request_id, request, now)
+    }
+
+    fn serve(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) -> Result<(), Box<Response>> {
+        match *request {
+            Request::Write { partition, origin, turn, operation, .. } => {
+                // Nodes may repeat administrative operations at will: they need no session.
+                let origin = (!operation.is_idempotent()).then_some(origin);
+                self.driver.propose_in_turn(partition, request_id, origin, turn, operation, now);
+            }
+            Request::Read { partition, consistency, query, .. } => {
+                if consistency == Consistency::Stale {
+                    self.driver.read_stale(partition, request_id, &query);
+                } else {
+                    self.driver.read(partition, request_id, query, now);
+                }
+            }
+            Request::Wait { partition, watch, timeout_ms, .. } => {
+                if self.waits.by_request_id.len() >= MAX_WAITS {
+                    return Err(Box::new(Response::Refused(Refusal::Overloaded)));
+                }
+                let timeout = Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)));
+                self.waits.insert(now + timeout, request_id);
+                self.driver.wait(partition, request_id, watch, now);
+            }
+            Request::ExportAll { partition, .. } => {
+                let bytes = self.driver.state(partition).map_or(0, StateMachine::bytes);
+                if !self.exports.reserve(request_id, bytes, now) {
+                    return Err(Box::new(Response::Refused(Refusal::Overloaded)));
+                }
+                self.driver.export(partition, request_id, now);
+            }
+            // These are not sent to a partition.
+            Request::Renew { .. }
+            | Request::Export(_)
+            | Request::Glance { .. }
+            | Request::Piece { .. }
+            | Request::Node(_)
+            | Request::Blocks { .. }
+            | Request::Work { .. }
+            | Request::Channels(_)
+            | Request::Shards { .. }
+            | Request::Invite(_)
+            | Request::Relay { .. }
+            | Request::RenewCache { .. }
+            | Request::Access(_) => {}
+        }
+        Ok(())
+    }
+
+    fn route(&self, partition: PartitionId, stale: bool, may_forward: bool) -> Route {
+        let holds = self.driver.state(partition).is_some();
+        let leader = match self.driver.leader(partition) {
+            None if !holds => self.leaders.of(partition),
+            known => known,
+        };
+        if holds && (stale || leader == Some(self.me)) {
+            return Route::Here;
+        }
+        let has_quorum = || self.driver.group(partition).is_some_and(|group| group.has_quorum);
+        if !may_forward {
+            return Route::Nowhere(if holds && leader.is_none() && !has_quorum() {
+                Refusal::NoQuorum
+            } else {
+                Refusal::NotLeader { leader }
+            });
+        }
+        if let Some(leader) = leader.filter(|leader| self.links.reaches(*leader, &self.members, &self.peers))
+        {
+            return Route::There(leader);
+        }
+        if holds {
+            return Route::Nowhere(if has_quorum() {
+                Refusal::NotLeader { leader: None }
+            } else {
+                Refusal::NoQuorum
+            });
+        }
+        let replicas = self
+            .placement
+            .placed_for(partition, &self.layout)
+            .iter()
+            .copied()
+            .filter(|node| self.links.reaches(*node, &self.members, &self.peers));
+        let replica = replicas.min_by_key(|node| !self.peers.is_linked(*node));
+        replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
+    }
+
+    pub(super) fn outcome(&mut self, request_id: u64, outcome: Outcome, now: Timestamp) {
+        if Transactions::owns(request_id) {
+            let notices = self.transactions.outcome(request_id, outcome);
+            return self.send_notices(notices, false, now);
+        }
+        self.waits.remove(request_id);
+        let exported = self.exports.forget(request_id);
+        let response = match outcome {
+            Outcome::Reply(Reply::Split) => Response::Refused(Refusal::Split),
+            Outcome::Reply(reply) => Response::Reply(reply),
+            Outcome::Answer { answer, stale } => Response::Answer { answer, stale },
+            Outcome::Refused(refusal) => Response::Refused(match refusal {
+                roundtable_replication::Refusal::NotLeader { leader } => Refusal::NotLeader { leader },
+                roundtable_replication::Refusal::NoQuorum => Refusal::NoQuorum,
+                roundtable_replication::Refusal::Overloaded => Refusal::Overloaded,
+                roundtable_replication::Refusal::NoReplica => Refusal::NotLeader { leader: None },
+                roundtable_replication::Refusal::TooLarge | roundtable_replication::Refusal::TooFarAhead => {
+                    Refusal::BadRequest(refusal.to_string())
+                }
+                roundtable_replication::Refusal::Unfinished => Refusal::Unfinished,
+                roundtable_replication::Refusal::UnknownToken => Refusal::UnknownToken,
+                roundtable_replication::Refusal::StorageFull => self.disk.refusal(now),
+                roundtable_replication::Refusal::MemoryFull => Refusal::MemoryFull,
+                roundtable_replication::Refusal::Locked => Refusal::Locked,
+                roundtable_replication::Refusal::OthersTurn => Refusal::OthersTurn,
+            }),
+            Outcome::Export(state) => {
+                let export = self.exports.keep(state, exported, now);
+                Response::Exported { node: self.me, export }
+            }
+            Outcome::Unknown => Response::Unknown,
+        };
+        self.respond(request_id, response, now);
+    }
+
+    pub(super) fn respond(&mut self, request_id: u64, response: Response, now: Timestamp) {
+        for retry in self.admission.answered(request_id, &response, now) {
+            self.outputs.push_back(Output::Respond { request_id: retry, response: response.clone() });
+        }
+        self.outputs.push_back(Output::Respond { request_id, response });
+    }
+
+    pub fn view(&self, now: Timestamp) -> SwarmView {
+        let on_ring = |node: NodeId| self.placement.ring().members().contains(&node);
+        let known = self.members.all().filter(|member| self.members.is_listed(member.node, &self.peers)).map(
+            |member| MemberView {
+                node: member.node,
+                addresses: member.addresses.clone(),
+                weight: member.weight,
+                state: member.state,
+                since_ms: Some(u64::try_from(now.since(member.since).as_millis()).unwrap_or(u64::MAX)),
+                draining: member.draining,
+                on_ring: on_ring(member.node),
+            },
+        );
+        let unknown = self.members.unknown().map(|member| MemberView {
+            node: member.node,
+            addresses: member.addresses.clone(),
+            weight: member.weight,
+            state: MemberState::Dead,
+            since_ms: None,
+            draining: false,
+            on_ring: on_ring(member.node),
+        });
+        let members = known.chain(unknown).collect();
+        // The driver knows best what this node leads.
+        let may_lead = |node: &NodeId| {
+            let is_present = || self.members.get(*node).is_some_and(|member| member.state.is_present());
+            *node != self.me && (self.peers.is_linked(*node) || is_present())
+        };
+        let leaders = self
+            .layout
+            .division()
+            .spans()
+            .map(Span::id)
+            .map(|partition| {
+                let known = || self.leaders.of(partition).filter(may_lead);
+                self.driver.leader(partition).or_else(known)
+            })
+            .collect();
+        SwarmView {
+            swarm: self.id,
+            name: self.name.clone(),
+            partitions: self.partitions(),
+            node: self.me,
+            members,
+            leaders,
+        }
+    }
+
+    /// How often this node became the leader of a partition.
+    pub fn elections(&self) -> u64 {
+        self.leaders.elections
+    }
+
+    /// Holders and waiters of locks, in the partitions that this node leads.
+    pub(crate) fn claims(&self) -> u64 {
+        let led =
+            self.leaders.partition_ids().filter(|partition| self.driver.leader(*partition) == Some(self.me));
+        led.filter_map(|partition| self.driver.state(partition)).map(|state| state.claims() as u64).sum()
+    }
+
+    /// Requests that wait for a change.
+    pub(crate) fn watches(&self) -> u64 {
+        self.waits.by_request_id.len() as u64
+    }
+
+    pub(crate) fn status(&self) -> Vec<PartitionStatus> {
+        let mut groups: BTreeMap<_, _> = self
+            .leaders
+            .partition_ids()
+            .filter_map(|id| {
+                Some((self.layout.number_of(id), (self.driver.group(id)?, self.driver.quorum(id))))
+            })
+            .collect();
+        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.layout.number_of(id), (group, None))));
+        let mut replicas: Vec<PartitionStatus> = groups
+            .into_iter()
+            .map(|(partition, (group, quorum))| {
+                let (voters, learners) =
+                    quorum.map_or((group.voters, group.learners), |quorum| quorum.to_lists());
+                let refused = group.progress.iter().filter(|replica| replica.too_large);
+                PartitionStatus {
+                    partition,
+                    leader: group.leader,
+                    has_quorum: group.has_quorum,
+                    voters,
+                    learners,
+                    keys: group.keys as u64,
+                    bytes: group.bytes as u64,
+                    applied: group.applied,
+                    log_entries: group.log_entries as u64,
+                    lag: group.progress.iter().map(|replica| replica.lag).max().unwrap_or_default(),
+                    term: group.term,
+                    last: group.last,
+                    damaged: group.damaged,
+                    too_large_for: refused.map(|replica| replica.node).collect(),
+                }
+            })
+            .collect();
+        replicas.extend(
+            self.missed_children().map(|id| PartitionStatus::without_state(self.layout.number_of(id))),
+        );
+        replicas.sort_by_key(|replica| replica.partition);
+        replicas
+    }
+}
