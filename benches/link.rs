@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::{Net, NodeId};
+use roundtable::NodeId;
+use roundtable_net::Net;
 use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, PortPolicy, Responder, Unhandled};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;

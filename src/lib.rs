@@ -59,7 +59,6 @@
 //! | list the members, and follow who comes and goes | [`members`] |
 //! | inspect, grow and upgrade a swarm | [`swarm`] |
 //! | back up and restore | [`backups`] |
-//! | write code that is generic over a client's network | [`transport`] |
 //!
 //! # A service registry
 //!
@@ -226,7 +225,7 @@ pub use {
 #[doc(hidden)]
 pub use {
     roundtable_client::api::*,
-    roundtable_node::{MemberChange, NodeEvent, NodeRpc, Reach, ReplicaCount},
+    roundtable_node::{MemberChange, NodeEvent, Reach, ReplicaCount},
 };
 
 /// Keys as bytes or as your own types: [`Client::get`], [`Client::put`], [`Client::watch`], [`Client::json`].
@@ -349,12 +348,4 @@ pub mod backups {
         BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
         RestoreSummary, RestoredTickets,
     };
-}
-
-/// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
-pub mod transport {
-    #[doc(inline)]
-    pub use roundtable_client::{AnyRpc, Erasable, Net, Rpc};
-    #[doc(inline)]
-    pub use roundtable_node::NodeRpc;
 }

@@ -43,7 +43,8 @@ impl Swarm {
 
     /// A new client with a session of its own, as if it were another process.
     pub(super) fn client(&self, number: usize) -> Client {
-        new_client(self.connections[number % CONNECTIONS].rpc().clone()).with_deadline(MAX_DEADLINE)
+        new_client(self.connections[number % CONNECTIONS].internal().rpc().clone())
+            .with_deadline(MAX_DEADLINE)
     }
 }
 

@@ -23,7 +23,7 @@ pub struct Layout {
 
 /// How many replicas the swarm keeps, as far as a node knows.
 pub async fn replica_count(client: &Client, node: NodeId) -> Result<ReplicaCount, Error> {
-    Ok(client.ask(node, GetPolicy).await?.replicas())
+    Ok(client.internal().ask(node, GetPolicy).await?.replicas())
 }
 
 impl Layout {
@@ -34,7 +34,9 @@ impl Layout {
     /// Asks the node whose view this is.
     pub async fn look(client: &Client, view: &SwarmView) -> Self {
         let client = client.with_deadline(ANSWER_LIMIT);
-        let Ok(description) = client.ask(view.node, Describe).await else { return Self::default() };
+        let Ok(description) = client.internal().ask(view.node, Describe).await else {
+            return Self::default();
+        };
         Self::of(description, replica_count(&client, view.node).await.unwrap_or_default())
     }
 

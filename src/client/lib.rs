@@ -105,7 +105,6 @@ pub mod api {
         RegistrationBuilder, RwLock, Semaphore,
     };
     pub use crate::members::{MemberEvent, MemberEvents, Members};
-    pub use crate::routing::any_rpc::{AnyRpc, Erasable};
     pub use crate::shards::{Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards};
     pub use crate::signal::{hangup_signal, shutdown_signal};
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
@@ -129,8 +128,7 @@ pub mod api {
     };
     pub use roundtable_core::level::Level;
     pub use roundtable_core::member::MemberState;
-    pub use roundtable_net::Rpc;
-    pub use roundtable_net::{AddressError, Net, NetError, Ticket, TicketError};
+    pub use roundtable_net::{AddressError, NetError, Ticket, TicketError};
     pub use roundtable_ring::{PartitionCountError, ZoneError};
     pub use roundtable_state_machine::{
         Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
@@ -150,7 +148,7 @@ pub mod internal {
     pub use crate::handle::into_bytes::{Borrowed, Owned};
     #[cfg(any(test, feature = "testing"))]
     pub use crate::handle::testing;
-    pub use crate::handle::{Clock, failure};
+    pub use crate::handle::{Clock, InternalClient, client_over, failure};
     pub use crate::kv::any_kind::AnyChange;
     pub use crate::kv::atomic_scan::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, ScanFailure, Storage, Wanted};
     pub use crate::kv::bulk::{
@@ -160,6 +158,7 @@ pub mod internal {
     pub use crate::kv::listing::{ListBudget, ListOptions, other_databases};
     pub use crate::kv::watch::Watcher;
     pub use crate::locks::{ClaimTerms, LOCK_DELAY, claim_of};
+    pub use crate::routing::any_rpc::AnyRpc;
     pub use crate::routing::call::unexpected;
     pub use crate::routing::map::{Map, PartitionRef};
     pub use crate::routing::own_swarm::descent_at;

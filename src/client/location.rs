@@ -23,14 +23,14 @@ pub struct KeyPlacement {
     pub leader: Option<NodeId>,
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Where a key is or would be, as a linked node sees it. Requests find their way without this.
     ///
     /// # Errors
     /// If no node gave a valid view of the swarm before the deadline.
     pub async fn locate(&self, key: impl AsRef<[u8]>) -> Result<KeyPlacement, Error> {
         let view = self.view().await?;
-        let layout = Layout::look(&self.erased(), &view).await;
+        let layout = Layout::look(&self.clone(), &view).await;
         let KeyLocation { partition, replicas, leader, .. } =
             KeyLocation::of(key.as_ref(), &view, &layout).ok_or(Error::NotServing)?;
         Ok(KeyPlacement { partition, replicas, leader })

@@ -31,7 +31,6 @@ pub use handle::Node;
 pub use machine::MIN_MEMORY_LIMIT;
 pub use machine::reach::Reach;
 pub use roundtable_protocol::{MemberChange, NodeEvent};
-pub use runtime::rpc::NodeRpc;
 pub use start::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use test_swarm::TestSwarm;
 

@@ -162,7 +162,7 @@ async fn connect_picking(
         }
         error => error.into(),
     })?;
-    let client = connection.client().erased().with_deadline(target.timeout);
+    let client = connection.client().with_deadline(target.timeout);
     if let Some(ticket) = login {
         logins::refresh(ticket, &client).await;
     }

@@ -127,7 +127,7 @@ impl<W: Watching> Follower<W> {
         if self.at_outage == AtOutage::End || !Watcher::survives(&error) {
             return Err(error.into());
         }
-        let view = self.client.known_view().now_or_never().and_then(Result::ok);
+        let view = self.client.internal().known_view().now_or_never().and_then(Result::ok);
         if let Some(file) = self.ticket_files.replaced(view.as_ref().map(|view| view.swarm)) {
             let message = format!(
                 "this watch can't reach its swarm, and {file} now has the ticket of another swarm. Start this command again \
@@ -154,7 +154,7 @@ impl<W: Watching> Follower<W> {
 
     /// Why no wait can help, if that is so. `view` is the watch's last one.
     fn void_secret(&self, view: Option<&Map>) -> Option<Failure> {
-        let timeout = self.client.deadline();
+        let timeout = self.client.internal().deadline();
         // Without a view, it has never had a swarm to wait for.
         let has_no_lasting_swarm = view.is_none_or(|view| view.swarm.seems_in_memory());
         if (self.is_local || has_no_lasting_swarm)

@@ -35,7 +35,7 @@ impl Session {
     /// Waits until the swarm has a newer secret, which this process can't get.
     pub(crate) fn outdated_secret(&self) -> impl Future<Output = Failure> + use<> {
         let net = self.connection.net().clone();
-        let timeout = self.client.deadline();
+        let timeout = self.client.internal().deadline();
         async move {
             while net.has_secret_source() || net.rejections(timeout).outdated == 0 {
                 sleep(POLL_INTERVAL).await;

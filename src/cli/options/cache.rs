@@ -16,7 +16,7 @@ pub(crate) struct PortCache {
 
 impl PortCache {
     /// The client for all ports of this process.
-    pub(crate) fn client<R: Rpc>(&self, client: &Client<R>) -> Client<R> {
+    pub(crate) fn client(&self, client: &Client) -> Client {
         client.cached(usize::try_from(self.read_cache).unwrap_or(usize::MAX))
     }
 }

@@ -8,7 +8,7 @@ use rand::seq::IteratorRandom;
 use tokio::sync::watch;
 
 use crate::backup::RestoreSummary;
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::unexpected;
 use roundtable_core::access::{AccessList, Grant, Need, Rights, SavedTickets, TicketId};
 use roundtable_core::id::NodeId;
@@ -44,7 +44,7 @@ pub struct RestoredTickets {
     pub unconfirmed: BTreeSet<NodeId>,
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Makes the tickets of a [restored](Self::restore) backup valid in this swarm. Check the result for tickets that were
     /// revoked after the backup, and revoke them again.
     ///
@@ -58,7 +58,7 @@ impl<R: Rpc> Client<R> {
                 unconfirmed: BTreeSet::new(),
             });
         };
-        let client = self.erased();
+        let client = self.clone();
         let AccessChanged { unconfirmed, .. } =
             client.change_access(AccessChange::Restore(saved.clone())).await?;
         let ours = client.saved_tickets().await?.ok_or_else(unexpected)?;
@@ -87,7 +87,7 @@ impl<R: Rpc> Client<R> {
         };
         let grant = Grant { rights: rights.clone(), note: note.into() };
         let mut changed =
-            self.erased().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
+            self.clone().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
         changed.ticket.secret = Some(secret);
         changed.ticket.rights = rights;
         Ok(changed)
@@ -98,7 +98,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn tickets(&self) -> Result<BTreeMap<TicketId, Grant>, Error> {
-        match self.erased().ask_access(None, |_| AccessRequest::Tickets).await {
+        match self.clone().ask_access(None, |_| AccessRequest::Tickets).await {
             Ok(AccessResponse::Tickets(tickets)) => Ok(tickets),
             Ok(_) => Err(unexpected()),
             Err(Error::Unknown) => Err(Error::TimedOut),
@@ -111,7 +111,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm has no such ticket.
     pub async fn revoke(&self, ticket: TicketId) -> Result<AccessChanged, Error> {
-        self.erased().change_access(AccessChange::Revoke(ticket)).await
+        self.clone().change_access(AccessChange::Revoke(ticket)).await
     }
 
     /// Changes the secret of the members. Clients that were given the old one are shut out, this one too: the answer has
@@ -120,7 +120,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn rotate_secret(&self) -> Result<AccessChanged, Error> {
-        self.erased().change_access(AccessChange::Rotate { expel: None }).await
+        self.clone().change_access(AccessChange::Rotate { expel: None }).await
     }
 
     /// Shuts a member out for good, and [changes the secret](Self::rotate_secret). For its partitions this is a crash:
@@ -129,20 +129,20 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, if the swarm is open, or if no other member answers.
     pub async fn expel(&self, node: NodeId) -> Result<AccessChanged, Error> {
-        self.erased().change_access(AccessChange::Rotate { expel: Some(node) }).await
+        self.clone().change_access(AccessChange::Rotate { expel: Some(node) }).await
     }
 }
 
 impl Client {
     /// What a backup keeps of the access list. `None`: the swarm is open.
     pub(crate) async fn saved_tickets(&self) -> Result<Option<SavedTickets>, Error> {
-        let until = self.now() + self.deadline();
+        let until = self.internal().now() + self.internal().deadline();
         loop {
             match self.ask_access(None, |_| AccessRequest::Save).await {
                 Ok(AccessResponse::Saved(saved)) => return Ok(Some(saved)),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Refused(_)) => return Ok(None),
-                Err(Error::Unknown) if self.now() < until => tokio::time::sleep(PAUSE).await,
+                Err(Error::Unknown) if self.internal().now() < until => tokio::time::sleep(PAUSE).await,
                 Err(Error::Unknown) => return Err(Error::TimedOut),
                 Err(error) => return Err(error),
             }
@@ -169,17 +169,17 @@ impl Client {
         avoid: Option<NodeId>,
         request: impl Fn(Duration) -> AccessRequest,
     ) -> Result<AccessResponse, Error> {
-        let rpc = self.rpc();
-        let until = self.now() + self.deadline();
-        let mut view = self.known_view().await?;
+        let rpc = self.internal().rpc();
+        let until = self.internal().now() + self.internal().deadline();
+        let mut view = self.internal().known_view().await?;
         let mut last = Error::Unreachable;
-        while self.now() + PAUSE < until {
+        while self.internal().now() + PAUSE < until {
             // A client may also be linked with a copy of its swarm.
             let is_member = |node: &NodeId| view.members.iter().any(|member| member.node == *node);
             let others = rpc.linked().into_iter().filter(|node| Some(*node) != avoid && is_member(node));
             let chosen = rpc.home().or_else(|| others.choose(&mut *lock(&self.shared.router.rng)));
             if let Some(node) = chosen {
-                let left = until.since(self.now());
+                let left = until.since(self.internal().now());
                 last = match rpc.call(node, Request::Access(Box::new(request(left))), left).await {
                     Ok(Response::Access(response)) => return Ok(response),
                     Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
@@ -193,40 +193,41 @@ impl Client {
             }
             self.shared.router.dial_members();
             tokio::time::sleep(PAUSE).await;
-            self.update_view().await;
+            self.internal().update_view().await;
             view = self.shared.router.cached().unwrap_or(view);
         }
         Err(if last == Error::Unreachable { self.unreachable() } else { last })
-    }
-
-    /// A client that sends only what the bearer may request; `None`: all that this process may.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn on_behalf_of(&self, bearer: Option<&Bearer>) -> Self {
-        self.with(|options| options.rights = bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()))
-    }
-
-    #[doc(hidden)]
-    pub fn rights(&self) -> &Rights {
-        &self.options.rights
-    }
-
-    #[doc(hidden)]
-    pub fn only_reads(&self) -> bool {
-        matches!(self.options.rights, Rights::Read(_))
     }
 
     /// Why no node could be asked.
     pub(crate) fn unreachable(&self) -> Error {
         match self.check_open() {
             Err(closed) => closed,
-            Ok(()) if self.rpc().is_revoked() => Error::Revoked,
+            Ok(()) if self.internal().rpc().is_revoked() => Error::Revoked,
             Ok(()) => Error::Unreachable,
         }
     }
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
         self.options.check_rights(request)
+    }
+}
+
+#[doc(hidden)]
+impl<'a> InternalClient<'a> {
+    /// A client that sends only what the bearer may request; `None`: all that this process may.
+    #[must_use]
+    pub fn on_behalf_of(self, bearer: Option<&Bearer>) -> Client {
+        self.client
+            .with(|options| options.rights = bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()))
+    }
+
+    pub fn rights(self) -> &'a Rights {
+        &self.client.options.rights
+    }
+
+    pub fn only_reads(self) -> bool {
+        matches!(self.client.options.rights, Rights::Read(_))
     }
 }
 

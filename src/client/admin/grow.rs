@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::handle::{Client, Error, Outcome};
+use crate::handle::{Client, Error, InternalClient, Outcome};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_net::Rpc;
@@ -58,14 +58,14 @@ impl GrowError {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Doubles the partitions while the swarm serves, **for good**, and returns how many there are then. If the swarm is
     /// already growing, it only waits for that. The wait has no deadline: drop it if you must, and the members go on.
     ///
     /// # Errors
     /// Each says whether the growth has begun.
     pub async fn grow(&self) -> Result<u32, GrowError> {
-        self.erased().grow_from(None).await
+        self.clone().internal().grow_from(None).await
     }
 
     /// The same as [`Client::grow`].
@@ -78,40 +78,13 @@ impl<R: Rpc> Client<R> {
 }
 
 impl Client {
-    /// Does nothing if the swarm already has more `partitions` than these: another client has doubled them.
-    #[doc(hidden)]
-    pub async fn grow_from(&self, partitions: Option<u32>) -> Result<u32, GrowError> {
-        let view = self.map().await?;
-        if partitions.is_some_and(|partitions| partitions < view.partitions) {
-            return Ok(view.partitions);
-        }
-        let depth = view.growth.depth() + 1;
-        view.division().at(depth).ok_or(GrowError::TooMany)?;
-        if !view.is_growing() {
-            let nodes = self.ready_to_grow(&view).await?;
-            let asked = nodes.iter().copied().min_by_key(|node| *node != view.node).unwrap_or(view.node);
-            // The asked node tells the other members.
-            self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
-                Error::Unknown => GrowError::Interrupted(error),
-                error => error.into(),
-            })?;
-        }
-        loop {
-            let view = self.map().await.map_err(GrowError::Interrupted)?;
-            if view.growth.depth() >= depth {
-                return Ok(view.partitions);
-            }
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
-    }
-
     /// Returns the members, if all of them can split their partitions now.
     async fn ready_to_grow(&self, view: &SwarmView) -> Result<Vec<NodeId>, GrowError> {
         // After the last doubling, partitions move: each has no leader for a moment.
-        let until = self.now() + self.deadline();
+        let until = self.internal().now() + self.internal().deadline();
         loop {
-            let statuses = self.statuses(view, ANSWER_LIMIT).await;
-            let status = self.upgrade_of(view, &statuses).await;
+            let statuses = self.internal().statuses(view, ANSWER_LIMIT).await;
+            let status = self.internal().upgrade_of(view, &statuses).await;
             let cramped = without_room(&statuses);
             if !cramped.is_empty() {
                 return Err(GrowError::NoRoom(cramped));
@@ -131,8 +104,37 @@ impl Client {
                     .filter_map(|(node, program)| program.as_ref().map(|_| *node))
                     .collect());
             }
-            if self.now() >= until {
+            if self.internal().now() >= until {
                 return Err(if is_ready { GrowError::Unfinished } else { GrowError::NotReady(away) });
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// Does nothing if the swarm already has more `partitions` than these: another client has doubled them.
+    pub async fn grow_from(self, partitions: Option<u32>) -> Result<u32, GrowError> {
+        let view = self.map().await?;
+        if partitions.is_some_and(|partitions| partitions < view.partitions) {
+            return Ok(view.partitions);
+        }
+        let depth = view.growth.depth() + 1;
+        view.division().at(depth).ok_or(GrowError::TooMany)?;
+        if !view.is_growing() {
+            let nodes = self.client.ready_to_grow(&view).await?;
+            let asked = nodes.iter().copied().min_by_key(|node| *node != view.node).unwrap_or(view.node);
+            // The asked node tells the other members.
+            self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
+                Error::Unknown => GrowError::Interrupted(error),
+                error => error.into(),
+            })?;
+        }
+        loop {
+            let view = self.map().await.map_err(GrowError::Interrupted)?;
+            if view.growth.depth() >= depth {
+                return Ok(view.partitions);
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }

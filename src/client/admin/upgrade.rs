@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::handle::{Client, Error, Outcome};
+use crate::handle::{Client, Error, InternalClient, Outcome};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_net::Rpc;
@@ -143,13 +143,13 @@ impl UpgradeStatus {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Each node's binary, and the level of the swarm.
     ///
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
-        Ok(self.erased().look_at_upgrade().await?.1)
+        Ok(self.clone().look_at_upgrade().await?.1)
     }
 
     /// Raises the swarm to the level of this binary, once all nodes run it, and waits until all partitions have it.
@@ -159,26 +159,28 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Each says whether the finish has begun.
     pub async fn finish_upgrade(&self) -> Result<UpgradeStatus, UpgradeError> {
-        self.erased().raise_level().await
+        self.clone().raise_level().await
     }
 }
 
 impl Client {
     async fn raise_level(&self) -> Result<UpgradeStatus, UpgradeError> {
-        let deadline = self.now() + self.deadline();
+        let deadline = self.internal().now() + self.internal().deadline();
         let (swarm, mut status) = self.look_at_upgrade().await?;
         if !status.is_finished() && !status.has_begun() {
             let Some(first) = status.nodes.keys().next().filter(|_| status.is_ready()) else {
                 return Err(UpgradeError::NotReady(Box::new(status)));
             };
             // This node tells the other members.
-            self.ask(*first, Finish { swarm, level: Level::LATEST }).await.map_err(|error| match error {
-                Error::Unknown => UpgradeError::Interrupted(error),
-                error => error.into(),
+            self.internal().ask(*first, Finish { swarm, level: Level::LATEST }).await.map_err(|error| {
+                match error {
+                    Error::Unknown => UpgradeError::Interrupted(error),
+                    error => error.into(),
+                }
             })?;
         }
         while !status.is_finished() {
-            if self.now() >= deadline {
+            if self.internal().now() >= deadline {
                 return Err(UpgradeError::Interrupted(Error::TimedOut));
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -189,25 +191,26 @@ impl Client {
 
     async fn look_at_upgrade(&self) -> Result<(SwarmId, UpgradeStatus), Error> {
         let view = self.view().await?;
-        let statuses = self.statuses(&view, ANSWER_LIMIT).await;
-        Ok((view.swarm, self.upgrade_of(&view, &statuses).await))
+        let statuses = self.internal().statuses(&view, ANSWER_LIMIT).await;
+        Ok((view.swarm, self.internal().upgrade_of(&view, &statuses).await))
     }
+}
 
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// The statuses of all present members with data that answer within `limit`.
-    #[doc(hidden)]
-    pub async fn statuses(&self, view: &SwarmView, limit: Duration) -> Vec<NodeStatus> {
-        let client = &self.with_deadline(limit);
+    pub async fn statuses(self, view: &SwarmView, limit: Duration) -> Vec<NodeStatus> {
+        let client = &self.client.with_deadline(limit);
         let statuses = join_all(ASKED_AT_ONCE, view.holders().map(|member| client.status(member.node)));
         statuses.await.into_iter().flatten().collect()
     }
 
     /// Asks the members that have given these statuses for their levels.
-    #[doc(hidden)]
-    pub async fn upgrade_of(&self, view: &SwarmView, statuses: &[NodeStatus]) -> UpgradeStatus {
-        let client = &self.with_deadline(ANSWER_LIMIT);
+    pub async fn upgrade_of(self, view: &SwarmView, statuses: &[NodeStatus]) -> UpgradeStatus {
+        let client = &self.client.with_deadline(ANSWER_LIMIT);
         let is_member = |at: &usize| matches!(statuses[*at].state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
         let answers = (0..statuses.len()).filter(is_member).map(|at| async move {
-            Some((&statuses[at], client.ask(statuses[at].node, Describe).await.ok()?))
+            Some((&statuses[at], client.internal().ask(statuses[at].node, Describe).await.ok()?))
         });
         let answers: Vec<_> = join_all(ASKED_AT_ONCE, answers).await.into_iter().flatten().collect();
         UpgradeStatus::of(view, &answers)

@@ -178,7 +178,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     file: &'a mut W,
     progress: impl FnMut(BackupProgress) + Send,
 ) -> Result<(Writer<'a, W>, BackupSummary), BackupError> {
-    let view = client.map().await?;
+    let view = client.internal().map().await?;
     let header = Header::of(&view);
     let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
     let surveyed = survey(client, view.partitions().collect()).await?;
@@ -188,7 +188,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         writer: Writer::begin_with(file, &header, preamble).await?,
         logs,
         partitions: surveyed.into_iter().map(|partition| (partition, Partition::default())).collect(),
-        logs_due: client.now() + LOG_PAUSE,
+        logs_due: client.internal().now() + LOG_PAUSE,
         log_batch: MIN_LOG_BATCH,
         progress,
     };
@@ -217,7 +217,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
 
 /// Replaces each partition that has been split by its parts.
 async fn survey(client: &Client, partitions: Vec<PartitionRef>) -> Result<Vec<PartitionRef>, BackupError> {
-    let exists = move |part| async move { client.read_at(part, Query::Sizes).await.map(|_| part) };
+    let exists = move |part| async move { client.internal().read_at(part, Query::Sizes).await.map(|_| part) };
     let parts = move |partition: PartitionRef| async move {
         partition.in_parts(exists).await.map_err(failed_at(partition))
     };
@@ -373,10 +373,10 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
 
     /// Reads on in the logs if that is due, so that the leaders need not keep much.
     async fn keep_up(&mut self) -> Result<(), BackupError> {
-        let began = self.logs.client.now();
+        let began = self.logs.client.internal().now();
         if began >= self.logs_due {
             let has_more = self.read_logs(|_| true, None).await?;
-            let now = self.logs.client.now();
+            let now = self.logs.client.internal().now();
             self.logs_due = if has_more { now } else { now + LOG_PAUSE.max(now.since(began)) };
         }
         Ok(())
@@ -447,9 +447,9 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         let mut fastest = Duration::MAX;
         for tries in 0..MAX_MOMENTS {
             let needed = u32::try_from(fastest.as_millis() * 3 / 2).ok().filter(|_| tries >= SHORT_MOMENTS);
-            let began = client.now();
+            let began = client.internal().now();
             let moment = client.common_moment(&partitions, needed.unwrap_or(0).max(KEY_LEASE_MS)).await;
-            fastest = fastest.min(client.now().since(began));
+            fastest = fastest.min(client.internal().now().since(began));
             if self.round(None).await?.is_none() {
                 return Ok(None);
             }
@@ -490,7 +490,7 @@ impl Logs {
         keep: bool,
     ) -> Result<Option<LogPage>, BackupError> {
         let query = Query::Log { reader: self.reader, after, keep };
-        match self.client.read_at(partition, query).await.map_err(failed_at(partition))? {
+        match self.client.internal().read_at(partition, query).await.map_err(failed_at(partition))? {
             Answer::Log(page) => Ok(page),
             _ => Err(unexpected().into()),
         }
@@ -575,10 +575,10 @@ async fn export(client: &Client, partition: PartitionRef, ahead: u64) -> Result<
 /// The next bytes of an export; `None` if it is gone.
 async fn piece(client: &Client, node: NodeId, export: u64, offset: u64) -> Result<Option<Vec<u8>>, Error> {
     let router = &client.shared.router;
-    let deadline = client.now() + client.deadline();
+    let deadline = client.internal().now() + client.internal().deadline();
     let mut last = Error::Unreachable;
     loop {
-        let remaining = deadline.since(client.now());
+        let remaining = deadline.since(client.internal().now());
         if remaining.is_zero() {
             return Err(last);
         }

@@ -206,11 +206,11 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     })
     .await?;
     done.of = verified.keys;
-    let view = client.map().await?;
+    let view = client.internal().map().await?;
     if view.is_growing() {
         return Err(Error::Split.into());
     }
-    let target = RestoreTarget { client: client.for_bulk(), backup: verified.backup };
+    let target = RestoreTarget { client: client.internal().for_bulk(), backup: verified.backup };
 
     let partitions = &*view;
     let contents = target.all(partitions, RestoreTarget::contents).await?;
@@ -286,7 +286,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
 pub(crate) async fn end_restore(client: &Client, original: &Original) -> Result<(), RestoreError> {
     original.pass_lineage_to(client).await?;
     let from = original.swarm;
-    let first = client.map().await?.partitions().next().ok_or_else(unexpected)?;
+    let first = client.internal().map().await?.partitions().next().ok_or_else(unexpected)?;
     let target = RestoreTarget { client: client.clone(), backup: 0 };
     let ending = async {
         if let (_, Some(state)) = target.clone().contents(first).await?
@@ -448,7 +448,7 @@ impl RestoreTarget {
     }
 
     async fn contents(self, partition: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {
-        match self.client.read_at(partition, Query::Contents).await? {
+        match self.client.internal().read_at(partition, Query::Contents).await? {
             Answer::Contents { empty, import, .. } => Ok((empty, import)),
             _ => Err(unexpected().into()),
         }

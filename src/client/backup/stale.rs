@@ -32,7 +32,7 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     file: &'a mut W,
     mut progress: impl FnMut(BackupProgress) + Send,
 ) -> Result<(Writer<'a, W>, BackupSummary, Vec<Vec<u8>>), BackupError> {
-    let view = client.map().await?;
+    let view = client.internal().map().await?;
     let chosen = choose(view.division(), &survey(client, &view).await?);
     let header = Header::of(&view);
     let preamble = Preamble::fetch(client, &view).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let swarm = view.swarm;
     let begin = move |(span, node, from): (Span, NodeId, PartitionId)| async move {
         let request = ExportCopy { swarm, partition: span.id(), depth: span.depth(), from };
-        let mut download = Download::new(node, client.ask(node, request).await?);
+        let mut download = Download::new(node, client.internal().ask(node, request).await?);
         download.fetch_to(MAX_PIECE_BYTES as u64, client).await.map(|()| download)
     };
     let mut ahead: VecDeque<Result<Download, Error>> = VecDeque::new();
@@ -118,7 +118,7 @@ async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
     let nodes: Vec<_> = members.map(|member| member.node).collect();
     let answers = join_all(
         CONCURRENT_MEMBERS,
-        nodes.iter().map(|node| client.ask(*node, ListCopies { swarm: view.swarm })),
+        nodes.iter().map(|node| client.internal().ask(*node, ListCopies { swarm: view.swarm })),
     );
     let mut copies = Vec::new();
     for (answer, node) in answers.await.into_iter().zip(nodes) {

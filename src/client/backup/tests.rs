@@ -398,7 +398,11 @@ async fn keys_that_change_expire_or_are_flushed_during_a_backup_are_read_as_at_i
     let other = Database::try_from(1).unwrap();
     let put_elsewhere = async |name: &str| {
         let changes = vec![(other.key(name), logged::Change::Replace { value: Vec::new() })];
-        client.write(Operation::Transact { part: Part { conditions: Vec::new(), changes } }).await.unwrap();
+        client
+            .internal()
+            .write(Operation::Transact { part: Part { conditions: Vec::new(), changes } })
+            .await
+            .unwrap();
     };
     put_elsewhere("flushed").await;
     let _registered = client.register("worker", "").await.unwrap();
@@ -414,7 +418,11 @@ async fn keys_that_change_expire_or_are_flushed_during_a_backup_are_read_as_at_i
         client.delete("key2").await.unwrap();
         let _registered = client.register("later", "").await.unwrap();
         client.expire("kept", None).await.unwrap();
-        client.write(Operation::Flush { key: b"any".to_vec(), database: Some(other) }).await.unwrap();
+        client
+            .internal()
+            .write(Operation::Flush { key: b"any".to_vec(), database: Some(other) })
+            .await
+            .unwrap();
         sleep(Duration::from_secs(2)).await;
         put_elsewhere("new").await;
         input.read_to_end(&mut file).await.unwrap();
@@ -434,16 +442,16 @@ async fn no_backup_has_a_write_without_those_before_it_and_no_writer_waits_for_l
     let (client, writer) = (net.client(), net.client_drawing(3));
     let writes = async {
         for number in 0.. {
-            let began = writer.now();
+            let began = writer.internal().now();
             writer.increment(format!("{:02}", number % 16), 1).await.unwrap();
-            assert!(writer.now().since(began) <= 100 * MS);
+            assert!(writer.internal().now().since(began) <= 100 * MS);
         }
     };
     let backups = async {
         sleep(200 * MS).await;
-        let began = client.now();
+        let began = client.internal().now();
         let (file, summary) = backup_of(&client).await.unwrap();
-        let took = client.now().since(began);
+        let took = client.internal().now().since(began);
         let count = |item| match item {
             Imported::Key { value, .. } => roundtable_state_machine::integer(&value).unwrap(),
             other => panic!("{other:?}"),

@@ -142,7 +142,7 @@ impl Fetcher<'_> {
         let mut is_whole = None;
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
             let number = self.topics.next_request();
-            let sent = self.client.now();
+            let sent = self.client.internal().now();
             let answer = match received {
                 0 => Some(self.open(number, &changes, &mut is_whole).await),
                 _ => self.fetch(number, received, &changes).await,
@@ -154,8 +154,8 @@ impl Fetcher<'_> {
                     received = number;
                     answered = Instant::now();
                     // A client that was paused reads an old answer.
-                    let is_empty_and_fresh =
-                        messages.is_empty() && self.client.now().since(sent) < WAIT + ANSWER_TIMEOUT;
+                    let is_empty_and_fresh = messages.is_empty()
+                        && self.client.internal().now().since(sent) < WAIT + ANSWER_TIMEOUT;
                     for (topic, count) in lost {
                         (self.deliver)(Delivery::Lost { topic: Some(topic), count });
                     }
@@ -193,7 +193,7 @@ impl Fetcher<'_> {
 
     /// Tells the subscribers that the mailbox is a new one. It `is_whole` if it has all messages since the member's start.
     fn report_gap(&self, is_whole: Option<bool>, in_touch: Option<Timestamp>) {
-        let is_recent = in_touch.is_none_or(|last| self.client.now().since(last) < LEAST_TTL);
+        let is_recent = in_touch.is_none_or(|last| self.client.internal().now().since(last) < LEAST_TTL);
         // Otherwise the member has run without this client, and may have dropped messages before it restarted.
         let was_down = self.topics.state().members.get(&self.node).is_some_and(|member| member.was_absent);
         let was_in_use = self.topics.note_mailbox_end(self.node);
@@ -256,7 +256,7 @@ impl Fetcher<'_> {
     async fn ask(&self, request: ChannelRequest, wait: Duration) -> Result<ChannelResponse, Error> {
         // This process's own node may always have an answer at once.
         tokio::task::coop::consume_budget().await;
-        let rpc = self.client.rpc();
+        let rpc = self.client.internal().rpc();
         let request = Request::Channels(request);
         match rpc.call_with_soft_timeout(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
             Ok(Response::Channels(response)) => Ok(response),

@@ -37,7 +37,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::seq::IteratorRandom as _;
 
-use crate::handle::{Client, Error, KeyError};
+use crate::handle::{Client, Error, InternalClient, KeyError};
 use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::unexpected;
 use roundtable_core::id::NodeId;
@@ -57,7 +57,7 @@ const DIAL_PAUSE: Duration = Duration::from_millis(100);
 /// Pause before a member that took no message is asked again.
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Sends a message to all current [subscribers](Client::subscribe) of a channel, Redis clients too. Each gets it at
     /// most once, and nothing is stored. If you cancel the future, the message may still be sent.
     ///
@@ -68,7 +68,7 @@ impl<R: Rpc> Client<R> {
         channel: impl AsRef<[u8]>,
         message: impl AsRef<[u8]>,
     ) -> Result<(), KeyError> {
-        let client = self.erased();
+        let client = self.clone();
         let name = channel.as_ref();
         let size = name.len() + message.as_ref().len();
         let limit = MAX_MESSAGE_BYTES;
@@ -78,48 +78,36 @@ impl<R: Rpc> Client<R> {
         }
         let [channel, message] = [name, message.as_ref()].map(Bytes::copy_from_slice);
         client.link_with_member().await.map_err(failed)?;
-        client.publish_message(ChannelMessage { channel, message, sharded: false }).await.map_err(failed)
+        client
+            .internal()
+            .publish_message(ChannelMessage { channel, message, sharded: false })
+            .await
+            .map_err(failed)
     }
 }
 
 impl Client {
     /// Waits for a link with a member that has mailboxes: the client's only node may be gone.
     async fn link_with_member(&self) -> Result<(), Error> {
-        let until = self.now() + self.deadline();
-        let mut view = self.known_view().await?;
-        while !view.holders().any(|member| self.rpc().is_linked(member.node)) {
-            if self.now() >= until {
+        let until = self.internal().now() + self.internal().deadline();
+        let mut view = self.internal().known_view().await?;
+        while !view.holders().any(|member| self.internal().rpc().is_linked(member.node)) {
+            if self.internal().now() >= until {
                 return Err(self.unreachable());
             }
             if let Some(member) = view.holders().choose(&mut rand::rng()) {
-                self.rpc().request_link(member.node, &member.addresses);
+                self.internal().rpc().request_link(member.node, &member.addresses);
             }
             tokio::time::sleep(DIAL_PAUSE).await;
-            view = self.with_deadline(until.since(self.now())).map().await?;
+            view = self.with_deadline(until.since(self.internal().now())).internal().map().await?;
         }
         Ok(())
-    }
-
-    /// Sends a message to all who listen to its channel now.
-    ///
-    /// # Errors
-    /// If no node took it. [`Error::Unknown`]: it may have arrived.
-    #[doc(hidden)]
-    pub async fn publish_message(&self, message: ChannelMessage) -> Result<(), Error> {
-        let published = pin!(self.ask_about_channels(ChannelRequest::Publish(message)));
-        match unconstrained_after_yield(published).await? {
-            ChannelResponse::Published => Ok(()),
-            ChannelResponse::TooLong => {
-                Err(Error::Refused(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")))
-            }
-            _ => Err(unexpected()),
-        }
     }
 
     /// The member at which this client publishes. It stays the same while it is linked, because messages on two ways may
     /// overtake each other.
     fn publishing_member(&self, view: &SwarmView) -> Option<NodeId> {
-        let rpc = self.rpc();
+        let rpc = self.internal().rpc();
         let mut chosen = lock(&self.shared.publishes_at);
         let is_member =
             |node: &_| view.members.iter().any(|member| member.node == *node && member.holds_data());
@@ -136,12 +124,12 @@ impl Client {
     /// Asks the member at which this client publishes. If that is busy, it waits rather than ask another.
     async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
         let request = Request::Channels(request);
-        let until = self.now() + self.deadline();
+        let until = self.internal().now() + self.internal().deadline();
         self.check_rights(&request)?;
         loop {
-            let view = self.known_view().await?;
+            let view = self.internal().known_view().await?;
             let node = self.publishing_member(&view).ok_or_else(|| self.unreachable())?;
-            let error = match self.rpc().call(node, request.clone(), PUBLISH_TIMEOUT).await {
+            let error = match self.internal().rpc().call(node, request.clone(), PUBLISH_TIMEOUT).await {
                 Ok(Response::Channels(response)) => return Ok(response),
                 Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
@@ -150,16 +138,35 @@ impl Client {
                 Err(RpcError::Lost(_)) => return Err(Error::Unknown),
                 Err(RpcError::NotSent(_)) => {
                     // A member that is dialled on need counts as linked, also after that dial has failed.
-                    lock(&self.shared.publishes_at).take_if(|node| !self.rpc().linked().contains(node));
+                    lock(&self.shared.publishes_at)
+                        .take_if(|node| !self.internal().rpc().linked().contains(node));
                     self.unreachable()
                 }
             };
-            if self.now() >= until {
+            if self.internal().now() >= until {
                 return Err(error);
             }
             tokio::time::sleep(BUSY_PAUSE).await;
             // The member may have ended meanwhile.
-            Box::pin(self.with_deadline(until.since(self.now())).link_with_member()).await?;
+            Box::pin(self.with_deadline(until.since(self.internal().now())).link_with_member()).await?;
+        }
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// Sends a message to all who listen to its channel now.
+    ///
+    /// # Errors
+    /// If no node took it. [`Error::Unknown`]: it may have arrived.
+    pub async fn publish_message(self, message: ChannelMessage) -> Result<(), Error> {
+        let published = pin!(self.client.ask_about_channels(ChannelRequest::Publish(message)));
+        match unconstrained_after_yield(published).await? {
+            ChannelResponse::Published => Ok(()),
+            ChannelResponse::TooLong => {
+                Err(Error::Refused(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")))
+            }
+            _ => Err(unexpected()),
         }
     }
 }

@@ -72,7 +72,7 @@ impl Subscriber {
         let all = Arc::new(Subscribers::default());
         let revision = all.add(&topics).unwrap_or_default();
         *slot = Some(Arc::clone(&all) as _);
-        client.spawn(Receiver(Arc::clone(&all)).run(client.with_defaults()));
+        client.internal().spawn(Receiver(Arc::clone(&all)).run(client.with_defaults()));
         Self { all, revision, topics }
     }
 
@@ -212,7 +212,7 @@ impl Receiver {
         let checks = async {
             while !all.close_if_unused(&mut revision) {
                 sleep(CHECK_INTERVAL).await;
-                if client.rpc().is_revoked() {
+                if client.internal().rpc().is_revoked() {
                     all.close(&Error::Revoked);
                 }
             }

@@ -14,7 +14,7 @@ use roundtable_net::Rpc;
 use roundtable_wire::{ChannelMessage, ChannelRequest, Request, Topic, TopicKind};
 
 /// # Channels and shards
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Receives what is [published](Client::publish) on a channel from now on. It needs the right to read all keys.
     ///
     /// Subscriptions are cheap: those of a client and its clones share one mailbox at each member, which gets only their
@@ -39,7 +39,7 @@ impl<R: Rpc> Client<R> {
     /// ```
     pub fn subscribe(&self, channel: impl AsRef<[u8]>) -> SubscriptionBuilder {
         SubscriptionBuilder {
-            client: self.erased(),
+            client: self.clone(),
             names: Vec::new(),
             kind: TopicKind::Channel,
             reports_gaps: false,
@@ -93,8 +93,11 @@ impl SubscriptionBuilder {
         client.check_rights(&fetching).map_err(failed)?;
         client.link_with_member().await.map_err(failed)?;
         let subscriber = Subscriber::join(&client, topics);
-        let confirmed =
-            client.shared.ending.ended.run_until_cancelled(subscriber.confirmed(client.deadline()));
+        let confirmed = client
+            .shared
+            .ending
+            .ended
+            .run_until_cancelled(subscriber.confirmed(client.internal().deadline()));
         confirmed.await.unwrap_or(Err(Error::Closed)).map_err(failed)?;
         subscriber.begin(reports_gaps);
         Ok(Subscription { name, subscriber })

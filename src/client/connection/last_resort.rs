@@ -11,7 +11,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::{ClientInbound, new_client};
-use crate::handle::Client;
+use crate::handle::{Client, InternalClient};
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_net::{Identity, Net, NetConfig, Role};
@@ -31,11 +31,11 @@ struct Batch {
     _waiter: SyncSender<()>,
 }
 
-impl<R: Rpc> Client<R> {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Ends the client with the runtime of its `net`, and lets its releases outlive that. It also dials the addresses of
     /// its present links, which may be a tunnel.
-    #[doc(hidden)]
-    pub fn release_at_exit(&self, net: Net) {
+    pub fn release_at_exit(self, net: Net) {
         let dialled = net.links().into_iter().filter(|link| !link.inbound);
         let addresses: Vec<_> = dialled.map(|link| link.address).collect();
         let queue = OnceLock::new();
@@ -46,8 +46,8 @@ impl<R: Rpc> Client<R> {
                 let _ = done.recv_timeout(LIMIT);
             }
         };
-        self.shared.ending.last_resort.get_or_init(|| Box::new(last_resort));
-        self.end_with_runtime();
+        self.client.shared.ending.last_resort.get_or_init(|| Box::new(last_resort));
+        self.client.end_with_runtime();
     }
 }
 
@@ -87,8 +87,9 @@ async fn send(
         net.request_link(member.node, member.addresses.clone());
     }
     linked.notified().await;
-    let client = new_client(net).erased();
+    let client = new_client(net);
     while let Some(batch) = batches.recv().await {
-        join_all(ALL_AT_ONCE, batch.releases.into_iter().map(|release| client.write(release))).await;
+        join_all(ALL_AT_ONCE, batch.releases.into_iter().map(|release| client.internal().write(release)))
+            .await;
     }
 }

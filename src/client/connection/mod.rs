@@ -20,7 +20,6 @@ use tokio::time::Instant;
 use crate::handle::Client;
 use crate::report::namesakes::stranger;
 use crate::report::view::plain_address;
-use crate::routing::any_rpc::Erasable;
 use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::access::Secret;
@@ -221,8 +220,8 @@ impl ConnectionBuilder {
         }
         let client = new_client(net.clone());
         enter_swarm_of(&tickets, &client, &net, began + self.timeout).await?;
-        client.keep_view_current();
-        client.release_at_exit(net.clone());
+        client.internal().keep_view_current();
+        client.internal().release_at_exit(net.clone());
         if let Some(rendezvous) = rendezvous {
             let dialled = self.join.is_empty().then_some(dialled);
             let client = Arc::downgrade(&client.shared);
@@ -243,7 +242,7 @@ impl ConnectionBuilder {
 /// a swarm is no obstacle: the client's first operation checks the swarm that it has by then.
 async fn enter_swarm_of(
     tickets: &[Ticket],
-    client: &Client<Net>,
+    client: &Client,
     net: &Net,
     until: Instant,
 ) -> Result<(), ConnectError> {
@@ -335,7 +334,7 @@ async fn first_link(linked: &Notify, events: &mut mpsc::Receiver<NetEvent>, reas
 #[derive(Debug)]
 pub struct Connection {
     net: Net,
-    client: Client<Net>,
+    client: Client,
     local: Vec<NodeId>,
     is_local: bool,
     _following: JoinSet<()>,
@@ -356,8 +355,8 @@ impl Connection {
     }
 
     /// A client of the swarm. This is as cheap as a clone: all share one session.
-    pub fn client(&self) -> Client<Net> {
-        self.client.for_new_caller()
+    pub fn client(&self) -> Client {
+        self.client.internal().for_new_caller()
     }
 
     /// A node that the connection is currently linked with, if any.
@@ -405,19 +404,17 @@ impl Connection {
 
     /// [Ends](Client#the-end-of-a-client) its clients, and closes the links. Drop your guards first.
     pub async fn close(self) {
-        self.client.end().await;
+        self.client.internal().end().await;
         self.net.shutdown().await;
     }
 }
 
-impl Erasable for Net {}
-
 /// A client with this machine's clock and a random session of its own.
-pub fn new_client<R: Rpc>(rpc: R) -> Client<R> {
-    Client::new(rpc, Arc::new(|| Clock.now()), rand::make_rng())
+pub fn new_client(rpc: impl Rpc) -> Client {
+    crate::handle::client_over(rpc, Arc::new(|| Clock.now()), rand::make_rng())
 }
 
-impl Client<Net> {
+impl Client {
     /// Connects to a swarm by an address (`192.168.1.7:7400`, a multiaddress) or a ticket (`rt1...`). The connection
     /// lasts as long as the client or a clone of it. An address alone is enough for an open swarm, or if a node of
     /// this user on this machine has the swarm's secret; [`Connection::builder`] takes a secret.

@@ -20,7 +20,7 @@ use roundtable_net::{Ticket, nearby};
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 
 /// # Replacing a lost swarm
-impl<R: Rpc> Client<R> {
+impl Client {
     /// [`Client::restore`] into a swarm that replaces the swarm of the backup, and may have its name and secret. The clients
     /// of that swarm then follow this one.
     ///
@@ -31,7 +31,7 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        self.restore_as(file, RestoreMode::take_over(), TimeOff::Counted, progress).await
+        self.internal().restore_as(file, RestoreMode::take_over(), TimeOff::Counted, progress).await
     }
 }
 

@@ -12,14 +12,14 @@ use crate::backup::{
     RestoreProgress, RestoreSummary, Section, TimeOff, Writer, end_restore, fetch_copies, fetch_keys,
     restore_keys,
 };
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use roundtable_core::dataset::SCRIPT_PREFIX;
 use roundtable_net::Rpc;
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
 
 /// # For operators
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
     /// tokens, then its datasets and scripts. It has what verifies the tickets of clients, but no secret, and no locks.
     ///
@@ -34,7 +34,7 @@ impl<R: Rpc> Client<R> {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(&self.erased(), file, true, progress).await
+        back_up(&self.clone(), file, true, progress).await
     }
 
     /// [`Client::backup`] without datasets. Scripts are included.
@@ -46,7 +46,7 @@ impl<R: Rpc> Client<R> {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(&self.erased(), file, false, progress).await
+        back_up(&self.clone(), file, false, progress).await
     }
 
     /// [`Client::backup`] for a swarm without a quorum: saves the freshest copy of each partition that can be reached.
@@ -61,7 +61,7 @@ impl<R: Rpc> Client<R> {
         with_datasets: bool,
         mut progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        let client = self.erased().stale();
+        let client = self.clone().stale();
         let (mut writer, summary, mut names) = fetch_copies(&client, file, &mut progress).await?;
         names.retain(|name| folder_of(name).is_none());
         let BackupSummary { partitions, keys, .. } = summary;
@@ -103,13 +103,16 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        self.restore_as(file, RestoreMode::Stranger { is_secret_given: false }, TimeOff::Counted, progress)
+        self.internal()
+            .restore_as(file, RestoreMode::Stranger { is_secret_given: false }, TimeOff::Counted, progress)
             .await
     }
+}
 
-    #[doc(hidden)]
+#[doc(hidden)]
+impl InternalClient<'_> {
     pub async fn restore_as<F: AsyncRead + AsyncSeek + Unpin + Send>(
-        &self,
+        self,
         file: &mut F,
         mode: RestoreMode,
         time_off: TimeOff,
@@ -118,8 +121,8 @@ impl<R: Rpc> Client<R> {
         let mut reader = BackupReader::begin(file).await?;
         let client = &match self.map().await {
             // This restore may be the one that the client waits for.
-            Err(Error::OtherSwarm) => self.for_any_swarm(),
-            map => map.map(|_| self.erased())?,
+            Err(Error::OtherSwarm) => self.client.for_any_swarm(),
+            map => map.map(|_| self.client.clone())?,
         };
         let summary = restore_keys(client, &mut reader, mode, time_off, progress).await?;
         let keys = summary.keys;

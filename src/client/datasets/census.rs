@@ -190,7 +190,7 @@ impl Counter<'_> {
 /// # Errors
 /// If the datasets can't be listed, or a node that may have such a block can't be asked.
 pub async fn incomplete_on(client: &Client, nodes: &[NodeId]) -> Result<Option<Vec<u8>>, DatasetError> {
-    let census = Census::of_all(client, nodes, Evidence::Index, client.deadline()).await?;
+    let census = Census::of_all(client, nodes, Evidence::Index, client.internal().deadline()).await?;
     match census.flawed.into_iter().find(|dataset| dataset.missing > 0) {
         Some(_) if !census.silent.is_empty() => Err(Error::TimedOut.into()),
         incomplete => Ok(incomplete.map(|dataset| dataset.name)),

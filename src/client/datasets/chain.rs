@@ -64,7 +64,7 @@ impl BlockTransfer {
         needed: usize,
     ) -> Vec<NodeId> {
         let chain = self.chain(placement, nodes, copy.block.number);
-        let until = self.client.now() + ROUND_LIMIT;
+        let until = self.client.internal().now() + ROUND_LIMIT;
         let mut stored = Vec::new();
         let mut heads = chain.iter();
         let mut asked = FuturesUnordered::new();
@@ -73,7 +73,7 @@ impl BlockTransfer {
                 let onward = heads.clone().filter(|node| !stored.contains(*node)).copied().collect();
                 let needed = u8::try_from(needed.saturating_sub(stored.len())).unwrap_or(u8::MAX);
                 let request = BlockRequest::Pass { copy: copy.clone(), onward, needed };
-                let began = self.client.now();
+                let began = self.client.internal().now();
                 asked.push(
                     async move { (head, began, self.ask_until(placement, head, request, until).await) },
                 );
@@ -87,7 +87,7 @@ impl BlockTransfer {
                 Some((head, began, Answered::Yes(BlockResponse::Passed { is_stored, onward }))) => {
                     let has_it = |node: &NodeId| (*node == head && is_stored) || onward.contains(node);
                     stored = chain.iter().filter(|it| has_it(it) || stored.contains(*it)).copied().collect();
-                    lock(&self.pace).last = Some(self.client.now().since(began));
+                    lock(&self.pace).last = Some(self.client.internal().now().since(began));
                 }
                 Some((.., Answered::Denied(_))) | None => break,
                 Some(_) => {}
@@ -101,7 +101,7 @@ impl BlockTransfer {
 
     /// The running nodes in the order in which they get a block: this node, linked ones, others, and then laggards.
     fn chain(&self, placement: &Placement, nodes: &[NodeId], number: u32) -> Vec<NodeId> {
-        let rpc = self.client.rpc();
+        let rpc = self.client.internal().rpc();
         let mut chain: Vec<_> = nodes.iter().copied().filter(|node| placement.is_holder(*node)).collect();
         // With as many nodes as replicas, this gives each node the same load.
         let offset = number as usize % chain.len().max(1);
@@ -118,8 +118,8 @@ impl BlockTransfer {
 
     /// Ends when a head that was asked now should have responded. Other blocks change that limit meanwhile.
     async fn overdue(&self, nodes: usize) {
-        let began = self.client.now();
-        while self.client.now().since(began) < lock(&self.pace).limit(nodes) {
+        let began = self.client.internal().now();
+        while self.client.internal().now().since(began) < lock(&self.pace).limit(nodes) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

@@ -1,14 +1,13 @@
 //! A named dataset: create, replace, read, remove, list.
 
 use std::fmt;
-use std::marker::PhantomData;
 use std::time::Duration;
 
 use futures::Stream;
 
 use super::{BlockTransfer, DatasetReader, DatasetWriter};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, Outcome, Via, failure};
+use crate::handle::{Client, Error, Outcome, failure};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::dataset::{CutError, Format, Manifest};
@@ -27,22 +26,21 @@ const DIAL_LIMIT: Duration = Duration::from_secs(5);
 const DIAL_PAUSE: Duration = Duration::from_millis(5);
 
 /// A dataset by its name, whether it exists or not; created by [`Client::dataset`].
-pub struct Dataset<R = AnyRpc> {
+pub struct Dataset {
     client: Client,
-    rpc: Via<R>,
     name: Vec<u8>,
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The dataset of this name. Datasets and keys have separate namespaces: both may use the same name.
-    pub fn dataset<N>(&self, name: impl IntoBytes<N>) -> Dataset<R> {
-        Dataset { client: self.erased(), rpc: PhantomData, name: bytes_of(name) }
+    pub fn dataset<N>(&self, name: impl IntoBytes<N>) -> Dataset {
+        Dataset { client: self.clone(), name: bytes_of(name) }
     }
 
     /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.
     /// The stream ends after its first error.
     pub fn datasets(&self) -> impl Stream<Item = Result<(Vec<u8>, SealedDataset), Error>> + Send + 'static {
-        self.erased()
+        self.clone()
             .list_named(|after| Query::Datasets { after, limit: MAX_LISTED_DATASETS }, page_of_datasets)
     }
 }
@@ -56,7 +54,7 @@ pub async fn datasets_led_by(
     leader: NodeId,
     prefix: &[u8],
 ) -> Result<Vec<(Vec<u8>, SealedDataset)>, Error> {
-    let map = client.map().await?;
+    let map = client.internal().map().await?;
     let mut datasets = Vec::new();
     for (partition, _) in map.partitions().zip(&map.leaders).filter(|(_, node)| **node == Some(leader)) {
         let mut next = Some(prefix.to_vec());
@@ -77,7 +75,7 @@ fn page_of_datasets(answer: Answer) -> Option<(Vec<(KeyBytes, SealedDataset)>, b
     }
 }
 
-impl<R: Rpc> Dataset<R> {
+impl Dataset {
     /// The dataset's name.
     pub fn name(&self) -> &[u8] {
         &self.name
@@ -115,7 +113,7 @@ impl<R: Rpc> Dataset<R> {
     }
 
     async fn ask(&self, with_blocks: bool) -> Result<Option<SealedDataset>, Error> {
-        match self.client.read(Query::Dataset { name: self.name.clone(), with_blocks }).await? {
+        match self.client.internal().read(Query::Dataset { name: self.name.clone(), with_blocks }).await? {
             Answer::Dataset(found) => Ok(found),
             _ => Err(unexpected()),
         }
@@ -126,17 +124,17 @@ impl<R: Rpc> Dataset<R> {
     ///
     /// # Errors
     /// [`DatasetError::Exists`] if a dataset of this name exists; or if the swarm does not answer.
-    pub async fn create(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+    pub async fn create(&self, format: Format) -> Result<DatasetWriter, DatasetError> {
         self.create_as(DatasetId(rand::random()), format).await
     }
 
-    /// [`create`](Self::create) for a scratch dataset, which is lost with any member. Ask [`Client::allows_scratch`] first.
+    /// [`create`](Self::create) for a scratch dataset, which is lost with any member. Ask `InternalClient::allows_scratch` first.
     #[doc(hidden)]
-    pub async fn create_scratch(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+    pub async fn create_scratch(&self, format: Format) -> Result<DatasetWriter, DatasetError> {
         self.create_as(DatasetId::scratch(rand::random()), format).await
     }
 
-    async fn create_as(&self, id: DatasetId, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+    async fn create_as(&self, id: DatasetId, format: Format) -> Result<DatasetWriter, DatasetError> {
         if self.info().await?.is_some() {
             return Err(DatasetError::Exists);
         }
@@ -149,7 +147,7 @@ impl<R: Rpc> Dataset<R> {
     ///
     /// # Errors
     /// If the swarm does not answer, or its upgrade is not finished.
-    pub async fn replace(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+    pub async fn replace(&self, format: Format) -> Result<DatasetWriter, DatasetError> {
         self.replacing(Replaces::Any, format).await
     }
 
@@ -161,7 +159,7 @@ impl<R: Rpc> Dataset<R> {
         &self,
         expected: Option<Version>,
         format: Format,
-    ) -> Result<DatasetWriter<R>, DatasetError> {
+    ) -> Result<DatasetWriter, DatasetError> {
         let version = self.info().await?.map(|found| found.version);
         if version != expected {
             return Err(DatasetError::Conflict { version });
@@ -171,11 +169,7 @@ impl<R: Rpc> Dataset<R> {
 
     /// Begins a replacement whose condition is checked only at its end.
     #[doc(hidden)]
-    pub async fn replacing(
-        &self,
-        replaces: Replaces,
-        format: Format,
-    ) -> Result<DatasetWriter<R>, DatasetError> {
+    pub async fn replacing(&self, replaces: Replaces, format: Format) -> Result<DatasetWriter, DatasetError> {
         roundtable_state_machine::Key::from(&self.name[..]).check().map_err(Error::from)?;
         let id = DatasetId(rand::random());
         DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format, Some(replaces)).await
@@ -185,7 +179,7 @@ impl<R: Rpc> Dataset<R> {
     ///
     /// # Errors
     /// [`DatasetError::NotFound`] if the dataset does not exist; or if the swarm does not answer.
-    pub async fn read(&self) -> Result<DatasetReader<R>, DatasetError> {
+    pub async fn read(&self) -> Result<DatasetReader, DatasetError> {
         let (found, transfer) =
             tokio::join!(biased; self.versioned_manifest(), BlockTransfer::new(self.client.clone()));
         let (version, manifest) = found?.ok_or(DatasetError::NotFound)?;
@@ -204,7 +198,7 @@ impl<R: Rpc> Dataset<R> {
     /// [`remove`](Self::remove); with `id`, only if it is that dataset.
     #[doc(hidden)]
     pub async fn remove_if(&self, id: Option<DatasetId>) -> Result<bool, Error> {
-        match self.client.write(Operation::RemoveDataset { name: self.name.clone(), id }).await? {
+        match self.client.internal().write(Operation::RemoveDataset { name: self.name.clone(), id }).await? {
             Reply::DatasetRemoved { id: None } => Ok(false),
             Reply::DatasetRemoved { id: Some(id) } => {
                 give_up(&self.client, id).await;
@@ -215,7 +209,7 @@ impl<R: Rpc> Dataset<R> {
     }
 }
 
-impl<R> fmt::Debug for Dataset<R> {
+impl fmt::Debug for Dataset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dataset").field("name", &String::from_utf8_lossy(&self.name)).finish_non_exhaustive()
     }
@@ -229,13 +223,13 @@ pub(crate) async fn give_up(client: &Client, dataset: DatasetId) {
 /// Sends a request to each running member with data, and waits at most for `limit`.
 pub(super) async fn tell_members(client: &Client, request: BlockRequest, limit: Duration) {
     let tell_all = async {
-        let Ok(view) = client.known_view().await else { return };
+        let Ok(view) = client.internal().known_view().await else { return };
         let request = &Request::Blocks { swarm: view.swarm, request };
-        let rpc = client.rpc();
+        let rpc = client.internal().rpc();
         let tell = async |member: &MemberView| {
-            let until = client.now() + DIAL_LIMIT;
+            let until = client.internal().now() + DIAL_LIMIT;
             while let Err(RpcError::NotSent(_)) = rpc.call(member.node, request.clone(), limit).await
-                && client.now() < until
+                && client.internal().now() < until
             {
                 rpc.request_link(member.node, &member.addresses);
                 tokio::time::sleep(DIAL_PAUSE).await;

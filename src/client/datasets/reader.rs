@@ -1,7 +1,6 @@
 //! Reads a dataset.
 
 use std::collections::VecDeque;
-use std::marker::PhantomData;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::writer::joined;
 use super::{BlockTransfer, DatasetError};
-use crate::handle::{Error, Via};
+use crate::handle::Error;
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::dataset::{BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::Version;
@@ -30,7 +29,7 @@ const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Reads a dataset; created by [`Dataset::read`](super::Dataset::read).
 ///
 /// It is an [`AsyncRead`], so [`tokio::io::copy`] writes it to a file. An I/O error then holds a [`DatasetError`].
-pub struct DatasetReader<R = AnyRpc> {
+pub struct DatasetReader {
     transfer: Arc<BlockTransfer>,
     name: Arc<[u8]>,
     version: Version,
@@ -42,10 +41,9 @@ pub struct DatasetReader<R = AnyRpc> {
     /// The rest of the block that [`AsyncRead`] has begun.
     unread: Bytes,
     failure: Option<DatasetError>,
-    rpc: Via<R>,
 }
 
-impl<R: Rpc> DatasetReader<R> {
+impl DatasetReader {
     pub(super) fn new(
         transfer: Arc<BlockTransfer>,
         name: Vec<u8>,
@@ -61,7 +59,6 @@ impl<R: Rpc> DatasetReader<R> {
             fetching: VecDeque::new(),
             unread: Bytes::new(),
             failure: None,
-            rpc: PhantomData,
         }
     }
 
@@ -127,7 +124,7 @@ impl<R: Rpc> DatasetReader<R> {
     }
 }
 
-impl<R: Rpc> AsyncRead for DatasetReader<R> {
+impl AsyncRead for DatasetReader {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -150,9 +147,9 @@ async fn fetch(
     info: BlockInfo,
 ) -> Result<Bytes, DatasetError> {
     let client = &transfer.client;
-    let deadline = client.now() + client.deadline();
+    let deadline = client.internal().now() + client.internal().deadline();
     loop {
-        let until = deadline.min(client.now() + REMOVAL_INTERVAL);
+        let until = deadline.min(client.internal().now() + REMOVAL_INTERVAL);
         let missing = match transfer.get_until(block, info, until, deadline).await {
             Err(missing @ DatasetError::BlockMissing { .. }) => missing,
             result => return result,
@@ -160,13 +157,13 @@ async fn fetch(
         match client.with_deadline(REMOVAL_INTERVAL).dataset(name).info().await {
             Ok(None) => return Err(DatasetError::Removed),
             Ok(Some(found)) if found.summary.id != block.dataset => return Err(DatasetError::Replaced),
-            _ if client.now() >= deadline => return Err(missing),
+            _ if client.internal().now() >= deadline => return Err(missing),
             _ => {}
         }
     }
 }
 
-impl<R> fmt::Debug for DatasetReader<R> {
+impl fmt::Debug for DatasetReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DatasetReader").field("dataset", &self.summary.id).finish_non_exhaustive()
     }

@@ -35,7 +35,7 @@ const COPIED_AT_ONCE: usize = 4;
 pub(crate) async fn keep_alive(client: Client, dataset: DatasetId) -> Infallible {
     loop {
         tokio::time::sleep(KEEP_INTERVAL).await;
-        client.update_view().await;
+        client.internal().update_view().await;
         tell_members(&client, BlockRequest::Keep { dataset, numbers: Vec::new() }, KEEP_INTERVAL).await;
     }
 }
@@ -116,11 +116,11 @@ impl BlockTransfer {
         let id = manifest.id;
         let version = publish(&self.client, name, manifest.clone()).await?;
         // If this process was suspended in between, the confirmation has expired.
-        if self.client.now().since(at) >= UNSEALED_TTL / 2
+        if self.client.internal().now().since(at) >= UNSEALED_TTL / 2
             && let Err(error) = self.confirm(name, manifest).await
         {
             let removal = Operation::RemoveDataset { name: name.to_vec(), id: Some(id) };
-            self.client.write(removal).await.map_err(|_| Error::Unknown)?;
+            self.client.internal().write(removal).await.map_err(|_| Error::Unknown)?;
             return Err(error);
         }
         Ok(version)
@@ -135,12 +135,16 @@ impl BlockTransfer {
     ) -> Result<Version, DatasetError> {
         // A replacement can't be taken back, so it must arrive while its confirmation is valid.
         let limit = UNSEALED_TTL / 4;
-        while self.client.now().since(confirmed.at) >= limit {
+        while self.client.internal().now().since(confirmed.at) >= limit {
             *confirmed = self.confirm(name, confirmed.manifest.clone()).await?;
         }
         let manifest = confirmed.manifest.clone();
-        let client = self.client.with_deadline(self.client.deadline().min(limit));
-        match client.write(Operation::ReplaceDataset { name: name.to_vec(), manifest, replaces }).await? {
+        let client = self.client.with_deadline(self.client.internal().deadline().min(limit));
+        match client
+            .internal()
+            .write(Operation::ReplaceDataset { name: name.to_vec(), manifest, replaces })
+            .await?
+        {
             Reply::DatasetReplaced { version, earlier } => {
                 if let Some(dataset) = earlier {
                     tell_members(&client, BlockRequest::Retire { dataset }, NOTICE_LIMIT).await;
@@ -155,7 +159,7 @@ impl BlockTransfer {
 
     /// Confirms that a majority of the replicas has each block, and copies the blocks that have too few.
     pub(super) async fn confirm(&self, name: &[u8], manifest: Manifest) -> Result<Confirmed, DatasetError> {
-        let at = self.client.now();
+        let at = self.client.internal().now();
         let placement = self.placement(false).await?;
         let (mut confirmation, asked) = Confirmation::begin(manifest.block_ids(), &placement);
         let mut responses: FuturesUnordered<_> =
@@ -200,7 +204,7 @@ pub(crate) async fn publish(
     manifest: Manifest,
 ) -> Result<Version, DatasetError> {
     let operation = Operation::SealDataset { name: name.to_vec(), manifest };
-    match client.write(operation).await? {
+    match client.internal().write(operation).await? {
         Reply::DatasetSealed { version } => Ok(version),
         Reply::DatasetExists { .. } => Err(DatasetError::Exists),
         Reply::TooManyDatasets => Err(DatasetError::TooMany),

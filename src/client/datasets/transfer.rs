@@ -58,7 +58,7 @@ impl BlockTransfer {
     /// If no node sends a view of the swarm.
     pub async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
         let placement = fetch(&client).await?;
-        let now = client.now();
+        let now = client.internal().now();
         Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)), pace: Mutex::default() }))
     }
 
@@ -69,14 +69,14 @@ impl BlockTransfer {
     /// [`DatasetError::Dissolved`] if the client is in another swarm by now.
     pub async fn placement(&self, fresh: bool) -> Result<Arc<Placement>, DatasetError> {
         let (known, at) = lock(&self.placement).clone();
-        if !fresh && self.client.now().since(at) < PLACEMENT_TTL {
+        if !fresh && self.client.internal().now().since(at) < PLACEMENT_TTL {
             return Ok(known);
         }
         let Ok(found) = fetch(&self.client).await else { return Ok(known) };
         if found.swarm() != known.swarm() {
             return Err(DatasetError::Dissolved);
         }
-        *lock(&self.placement) = (Arc::clone(&found), self.client.now());
+        *lock(&self.placement) = (Arc::clone(&found), self.client.internal().now());
         Ok(found)
     }
 
@@ -96,7 +96,7 @@ impl BlockTransfer {
         bytes: &Bytes,
     ) -> Result<(), DatasetError> {
         let least = if block.dataset.is_scratch() { SCRATCH_PUT_LIMIT } else { PUT_LIMIT };
-        let deadline = self.client.now() + self.client.deadline().max(least);
+        let deadline = self.client.internal().now() + self.client.internal().deadline().max(least);
         let copy = BlockCopy { block, name: name.to_vec(), checksum, bytes: bytes.clone() };
         let mut fresh = false;
         loop {
@@ -107,12 +107,12 @@ impl BlockTransfer {
             if is_chained && self.pass(&placement, &copy, replicas, needed).await.len() >= needed {
                 return Ok(());
             }
-            let until = deadline.min(self.client.now() + ROUND_LIMIT);
+            let until = deadline.min(self.client.internal().now() + ROUND_LIMIT);
             let put = |node: &NodeId| self.ask_until(&placement, *node, copy.clone().into(), until);
             let mut puts: FuturesUnordered<_> = replicas.iter().map(put).collect();
             let mut stored = 0;
             let mut reason = None;
-            let linked = self.client.rpc().linked();
+            let linked = self.client.internal().rpc().linked();
             let linked = replicas.iter().filter(|node| linked.contains(node)).count();
             // Once a majority has it, don't wait for unlinked replicas.
             while stored < needed || stored < linked {
@@ -130,7 +130,7 @@ impl BlockTransfer {
                 return Ok(());
             }
             // A node with a full disk won't have space a second later.
-            if self.client.now() >= deadline || matches!(reason, Some(BlockRefusal::Full { .. })) {
+            if self.client.internal().now() >= deadline || matches!(reason, Some(BlockRefusal::Full { .. })) {
                 return Err(DatasetError::NotKept { stored, needed, reason });
             }
             fresh = true;
@@ -150,7 +150,7 @@ impl BlockTransfer {
         limit: Duration,
     ) -> Result<Vec<BlockId>, DatasetError> {
         let placement = self.placement(false).await?;
-        let ask = |request| self.ask_until(&placement, node, request, self.client.now() + limit);
+        let ask = |request| self.ask_until(&placement, node, request, self.client.internal().now() + limit);
         let mut held = Vec::new();
         match evidence {
             Evidence::Index => {
@@ -175,8 +175,8 @@ impl BlockTransfer {
         node: NodeId,
         blocks: &[BlockId],
     ) -> Vec<BlockId> {
-        let limit = if self.client.rpc().is_linked(node) { ROUND_LIMIT } else { ANSWER_LIMIT };
-        let ask = |request| self.ask_until(placement, node, request, self.client.now() + limit);
+        let limit = if self.client.internal().rpc().is_linked(node) { ROUND_LIMIT } else { ANSWER_LIMIT };
+        let ask = |request| self.ask_until(placement, node, request, self.client.internal().now() + limit);
         let mut held = Vec::new();
         for blocks in blocks.chunks(MAX_ASKED_BLOCKS) {
             let numbers = blocks.iter().map(|block| block.number).collect();
@@ -200,8 +200,11 @@ impl BlockTransfer {
     ) -> Answered {
         let mut pause = FIRST_PAUSE;
         loop {
-            match self.ask(placement, node, request.clone(), until.since(self.client.now())).await {
-                Answered::NotNow if self.client.now() + pause < until => tokio::time::sleep(pause).await,
+            match self.ask(placement, node, request.clone(), until.since(self.client.internal().now())).await
+            {
+                Answered::NotNow if self.client.internal().now() + pause < until => {
+                    tokio::time::sleep(pause).await
+                }
                 answered => return answered,
             }
             pause = PAUSE.min(2 * pause);
@@ -213,7 +216,7 @@ impl BlockTransfer {
     /// # Errors
     /// [`DatasetError::BlockMissing`] if no node sends it before the deadline.
     pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
-        let deadline = self.client.now() + self.client.deadline();
+        let deadline = self.client.internal().now() + self.client.internal().deadline();
         self.get_until(block, info, deadline, deadline).await
     }
 
@@ -235,7 +238,7 @@ impl BlockTransfer {
             {
                 return Ok(bytes);
             }
-            if self.client.now() >= until {
+            if self.client.internal().now() >= until {
                 return Err(DatasetError::BlockMissing { number: block.number });
             }
             fresh = true;
@@ -258,7 +261,7 @@ impl BlockTransfer {
             nodes.extend(placement.keepers(block).filter(|node| seen.insert(*node)));
         }
         for node in nodes {
-            let limit = deadline.since(self.client.now()).min(ANSWER_LIMIT);
+            let limit = deadline.since(self.client.internal().now()).min(ANSWER_LIMIT);
             match self.ask(placement, node, BlockRequest::Get { block }, limit).await {
                 Answered::Yes(BlockResponse::Block { checksum, bytes }) if is_right(&bytes) => {
                     return Some((checksum, bytes));
@@ -273,7 +276,7 @@ impl BlockTransfer {
     /// Nodes that may have a block: this node, its replicas (starting with a different one for each block), then all
     /// other linked nodes.
     pub(crate) fn holders(&self, placement: &Placement, block: BlockId) -> Vec<NodeId> {
-        let rpc = self.client.rpc();
+        let rpc = self.client.internal().rpc();
         let mut nodes = placement.replicas(block).to_vec();
         let offset = block.number as usize % nodes.len().max(1);
         nodes.rotate_left(offset);
@@ -306,7 +309,7 @@ async fn ask(
     request: BlockRequest,
     limit: Duration,
 ) -> Answered {
-    let rpc = client.rpc();
+    let rpc = client.internal().rpc();
     let request = Request::Blocks { swarm: placement.swarm(), request };
     match rpc.call_with_soft_timeout(node, request, limit, BLOCK_LIMIT).await {
         Ok(Response::Blocks(response)) => Answered::Yes(response),

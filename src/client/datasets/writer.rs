@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -14,7 +13,7 @@ use tokio::task::{JoinError, JoinSet};
 
 use super::sealing::{Confirmed, keep_alive};
 use super::{BlockTransfer, DatasetError, give_up};
-use crate::handle::{Client, Error, Via};
+use crate::handle::{Client, Error};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, MAX_RECORD_BYTES,
@@ -36,7 +35,7 @@ const MAX_UNDER_WAY: usize = 4;
 ///
 /// It is an [`AsyncWrite`], so [`tokio::io::copy`] fills it from a file. An I/O error then holds a [`DatasetError`].
 /// Neither a flush nor a shutdown publishes the dataset: call [`finish`](Self::finish) afterwards.
-pub struct DatasetWriter<R = AnyRpc> {
+pub struct DatasetWriter {
     transfer: Arc<BlockTransfer>,
     name: Arc<[u8]>,
     id: DatasetId,
@@ -52,10 +51,9 @@ pub struct DatasetWriter<R = AnyRpc> {
     /// The task that tells the nodes that this writer is alive.
     _keeping: JoinSet<Infallible>,
     next: u32,
-    rpc: Via<R>,
 }
 
-impl<R: Rpc> DatasetWriter<R> {
+impl DatasetWriter {
     pub(super) async fn begin(
         client: Client,
         name: Vec<u8>,
@@ -77,7 +75,6 @@ impl<R: Rpc> DatasetWriter<R> {
             kept: Vec::new(),
             failure: None,
             next: 0,
-            rpc: PhantomData,
         };
         writer.check_level().map(|()| writer)
     }
@@ -258,7 +255,7 @@ pub(super) fn joined<T>(task: Result<Result<T, DatasetError>, JoinError>) -> Res
     })
 }
 
-impl<R: Rpc> AsyncWrite for DatasetWriter<R> {
+impl AsyncWrite for DatasetWriter {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.get_mut().poll_push(context, bytes).map_err(io::Error::other)
     }
@@ -288,7 +285,7 @@ impl BlockTransfer {
     }
 }
 
-impl<R> fmt::Debug for DatasetWriter<R> {
+impl fmt::Debug for DatasetWriter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DatasetWriter")
             .field("id", &self.id)

@@ -5,14 +5,13 @@
 //! run where the client was created.
 
 use std::future::pending;
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use super::watchdog::{Watchdog, free_woken_task};
-use super::{CallOptions, Client};
+use super::{CallOptions, Client, InternalClient};
 use roundtable_core::sync::lock;
 use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
@@ -55,7 +54,7 @@ fn has_ended(runtime: &Handle) -> bool {
     has_ended
 }
 
-impl<R> Client<R> {
+impl Client {
     /// Starts a task that ends with `owner`. Without any runtime, the work is dropped.
     pub(crate) fn spawn_in<T: Send + 'static>(
         &self,
@@ -67,23 +66,28 @@ impl<R> Client<R> {
         }
     }
 
+    /// A clone with the default options, for a task that serves all clones.
+    pub(crate) fn with_defaults(&self) -> Client {
+        Client { shared: Arc::clone(&self.shared), options: CallOptions::DEFAULT }
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Starts a task that ends by itself, or with the last clone of the client. Without any runtime, the work is dropped.
-    #[doc(hidden)]
-    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let mut tasks = lock(&self.shared.background.tasks);
+    pub fn spawn(self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut tasks = lock(&self.client.shared.background.tasks);
         while tasks.try_join_next().is_some() {}
-        self.spawn_in(&mut tasks, work);
+        self.client.spawn_in(&mut tasks, work);
         free_woken_task();
     }
 
     /// From now on, one task that blocks doesn't stop the client's network.
-    #[doc(hidden)]
-    pub fn watch_runtime(&self) {
-        self.shared.background.watchdog.get_or_init(|| self.shared.router.rpc.runtime().map(Watchdog::of));
-    }
-
-    /// A clone with the default options, for a task that serves all clones.
-    pub(crate) fn with_defaults(&self) -> Client {
-        Client { shared: Arc::clone(&self.shared), options: CallOptions::DEFAULT, rpc: PhantomData }
+    pub fn watch_runtime(self) {
+        self.client
+            .shared
+            .background
+            .watchdog
+            .get_or_init(|| self.client.shared.router.rpc.runtime().map(Watchdog::of));
     }
 }

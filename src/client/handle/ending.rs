@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{Client, ClientState, Error};
+use super::{Client, ClientState, Error, InternalClient};
 use crate::locks::TrackedRelease;
 use crate::routing::call::{Action, Call};
 use roundtable_core::sync::lock;
@@ -53,45 +53,11 @@ impl Ending {
     }
 }
 
-impl<R: Rpc> Client<R> {
-    /// Waits a moment for the clean-ups that have begun. The client goes on.
-    #[doc(hidden)]
-    pub async fn finish_clean_ups(&self) {
-        let clean_ups = &self.shared.ending.clean_ups;
-        clean_ups.close();
-        drop(timeout(CLEAN_UP_LIMIT, clean_ups.wait()).await);
-    }
-
-    /// Ends all clones in order. Close the links afterwards, which ends the requests in flight.
-    #[doc(hidden)]
-    pub async fn end(&self) {
-        if self.shared.ending.is_cut.load(Ordering::SeqCst) {
-            return;
-        }
-        self.shared.refuse_calls();
-        let dropped = async {
-            while self.shared.keeper.has_claims() {
-                sleep(DROP_LOOK).await;
-            }
-        };
-        drop(timeout(DROP_LIMIT, dropped).await);
-        self.finish_clean_ups().await;
-        self.end_at_once();
-        // They have had their time.
-        lock(&self.shared.ending.releases).clear();
-    }
-
-    /// Ends all clones, because their links are gone.
-    #[doc(hidden)]
-    pub fn end_at_once(&self) {
-        self.shared.ending.is_cut.store(true, Ordering::SeqCst);
-        self.shared.refuse_calls();
-    }
-
+impl Client {
     /// Ends all clones when their runtime ends, and with it their links.
     pub(crate) fn end_with_runtime(&self) {
         let sentinel = Sentinel(Arc::downgrade(&self.shared));
-        self.spawn(async move {
+        self.internal().spawn(async move {
             let _sentinel = sentinel;
             std::future::pending::<()>().await;
         });
@@ -99,6 +65,40 @@ impl<R: Rpc> Client<R> {
 
     pub(crate) fn check_open(&self) -> Result<(), Error> {
         if self.shared.ending.has_ended() { Err(Error::Closed) } else { Ok(()) }
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// Waits a moment for the clean-ups that have begun. The client goes on.
+    pub async fn finish_clean_ups(self) {
+        let clean_ups = &self.client.shared.ending.clean_ups;
+        clean_ups.close();
+        drop(timeout(CLEAN_UP_LIMIT, clean_ups.wait()).await);
+    }
+
+    /// Ends all clones in order. Close the links afterwards, which ends the requests in flight.
+    pub async fn end(self) {
+        if self.client.shared.ending.is_cut.load(Ordering::SeqCst) {
+            return;
+        }
+        self.client.shared.refuse_calls();
+        let dropped = async {
+            while self.client.shared.keeper.has_claims() {
+                sleep(DROP_LOOK).await;
+            }
+        };
+        drop(timeout(DROP_LIMIT, dropped).await);
+        self.finish_clean_ups().await;
+        self.end_at_once();
+        // They have had their time.
+        lock(&self.client.shared.ending.releases).clear();
+    }
+
+    /// Ends all clones, because their links are gone.
+    pub fn end_at_once(self) {
+        self.client.shared.ending.is_cut.store(true, Ordering::SeqCst);
+        self.client.shared.refuse_calls();
     }
 }
 
@@ -132,7 +132,8 @@ impl Client {
     pub(crate) fn clean_up<F: Future<Output = ()> + Send + 'static>(&self, work: impl FnOnce(Self) -> F) {
         let ending = &self.shared.ending;
         if !ending.is_cut.load(Ordering::SeqCst) {
-            self.spawn(ending.clean_ups.track_future(work(self.with(|options| options.cleans_up = true))));
+            self.internal()
+                .spawn(ending.clean_ups.track_future(work(self.with(|options| options.cleans_up = true))));
         }
     }
 

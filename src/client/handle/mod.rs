@@ -22,7 +22,6 @@ pub(super) mod watchdog;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -87,8 +86,8 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 ///
 /// # In a struct
 ///
-/// `R` says how a client reaches the swarm. A plain `Client` may be of either kind, so keep that. A program doesn't use the
-/// machine's login: give it a ticket from `roundtable ticket --rights write`.
+/// A node and a connection give the same type of client. A program doesn't use the machine's login: give it a ticket from
+/// `roundtable ticket --rights write`.
 ///
 /// ```no_run
 /// # use roundtable_client::Client;
@@ -98,8 +97,8 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// }
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// // `node.client().into()` works too, for as long as you keep the node.
-/// let shop = Shop { client: Client::connect(std::env::var("TICKET")?).await?.into() };
+/// // `node.client()` works too, for as long as you keep the node.
+/// let shop = Shop { client: Client::connect(std::env::var("TICKET")?).await? };
 /// # Ok(())
 /// # }
 /// ```
@@ -148,14 +147,11 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// of dropped guards, and a return from `main` up to 1 s. A guard that still exists learns that its lock is
 /// [lost](crate::LockGuard::lost), and others wait for its lease. Afterwards every call and wait fails with
 /// [`Error::Closed`]; a write in flight may fail with [`Error::Unknown`].
-pub struct Client<R = AnyRpc> {
+#[derive(Clone)]
+pub struct Client {
     pub(crate) shared: Arc<ClientState>,
     pub(crate) options: CallOptions,
-    pub(crate) rpc: Via<R>,
 }
-
-/// Marks a public type with the network of its client. The client itself has that network as an [`AnyRpc`].
-pub(crate) type Via<R> = PhantomData<fn() -> R>;
 
 /// The subscriptions of all clones. Only `channels`, a layer above, knows their type.
 type SubscribersSlot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
@@ -231,7 +227,7 @@ pub(crate) struct CallOptions {
     pub(crate) holds_keys: bool,
     /// Identifies one `client()` with its clones, or one connection of a port. Each has its own queue in a send window.
     pub(crate) caller: u64,
-    /// The requests are part of a long transfer, which should slow down rather than fail: see [`Client::for_bulk`].
+    /// The requests are part of a long transfer, which should slow down rather than fail: see `InternalClient::for_bulk`.
     pub(crate) is_bulk: bool,
     /// The rights of the Redis or HTTP client that this client works for.
     pub(crate) rights: Rights,
@@ -264,26 +260,33 @@ impl CallOptions {
     }
 }
 
-/// # Options and members
-impl<R: Rpc> Client<R> {
-    /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
-    /// it from the system, except in tests.
-    #[doc(hidden)]
-    pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
-        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
-        Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
-    }
+/// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed it from
+/// the system, except in tests.
+pub fn client_over(rpc: impl Rpc, clock: Clock, rng: StdRng) -> Client {
+    Client { shared: ClientState::new(AnyRpc::new(rpc), clock, rng), options: CallOptions::DEFAULT }
+}
 
-    /// A clone whose type doesn't name the network. Unlike `into`, this also works for an [`Rpc`] of your own.
-    #[must_use]
-    pub fn erased(&self) -> Client {
-        Client { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
+/// What the other crates of Roundtable may do with a [`Client`], beyond its documented methods.
+#[derive(Debug, Clone, Copy)]
+pub struct InternalClient<'a> {
+    pub(crate) client: &'a Client,
+}
+
+/// # Options and members
+impl Client {
+    /// The methods for the other crates of Roundtable. They may change in any release.
+    #[doc(hidden)]
+    pub fn internal(&self) -> InternalClient<'_> {
+        InternalClient { client: self }
     }
 
     /// A new client with these options, which takes whichever swarm answers.
     pub(crate) fn for_any_swarm(&self) -> Client {
         let rng = StdRng::from_rng(&mut *lock(&self.shared.router.rng));
-        Client { options: self.options.clone(), ..Client::new(self.rpc().clone(), self.clock(), rng) }
+        Client {
+            options: self.options.clone(),
+            ..client_over(self.internal().rpc().clone(), self.internal().clock(), rng)
+        }
     }
 
     /// A clone with other options.
@@ -311,30 +314,9 @@ impl<R: Rpc> Client<R> {
         self.with(|options| options.timeout = wait)
     }
 
-    /// A clone for a long transfer. The time for which overload holds a write back doesn't count towards its deadline, nor does
-    /// the time in which a large answer is on its way. Both end at [`MAX_DEADLINE`]. Its writes of keys yield to other clients.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_bulk(&self) -> Self {
-        self.with(|options| options.is_bulk = true)
-    }
-
-    /// Calls `note` for each write that this client or a clone refuses as overloaded, without sending it.
-    #[doc(hidden)]
-    pub fn note_refusals(&self, note: impl Fn() + Send + Sync + 'static) {
-        self.shared.lanes.windows.on_refusal.get_or_init(|| Box::new(note));
-    }
-
-    /// A clone whose writes take turns with those of the others.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_new_caller(&self) -> Self {
-        self.with(|options| options.caller = lock(&self.shared.router.rng).random())
-    }
-
     /// A clone that waits for a quorum until its deadline.
     pub(crate) fn with_full_quorum_wait(&self) -> Self {
-        self.with_quorum_wait(self.deadline())
+        self.with_quorum_wait(self.internal().deadline())
     }
 
     /// A clone whose reads any replica may answer from its own copy, even without a quorum. They may return old data.
@@ -349,19 +331,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn view(&self) -> Result<SwarmView, Error> {
-        Ok(self.map().await?.view.clone())
-    }
-
-    /// [`Client::view`], with what else the client needs to route by it.
-    #[doc(hidden)]
-    pub async fn map(&self) -> Result<Arc<Map>, Error> {
-        let (view, growth) = ask(self, None, Routes).await?;
-        let router = &self.shared.router;
-        let map = router.note(Map::new(view, growth).ok_or_else(unexpected)?);
-        if router.cached().is_none_or(|known| known.swarm != map.swarm) {
-            self.shared.refresh_view().await;
-        }
-        router.own.replacement_error().map_or(Ok(map), Err)
+        Ok(self.internal().map().await?.view.clone())
     }
 
     /// The swarm as `node` sees it.
@@ -369,7 +339,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If the node did not answer before the deadline.
     pub async fn view_of(&self, node: NodeId) -> Result<SwarmView, Error> {
-        self.ask(node, View).await
+        self.internal().ask(node, View).await
     }
 
     /// The names of the members that have one, as a linked node knows them. Replaced members that it still dials count
@@ -382,21 +352,61 @@ impl<R: Rpc> Client<R> {
         Ok(names.into_iter().map(|(node, name)| (node, name.into())).collect())
     }
 
+    /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
+    pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
+        self.shared.router.tell_linked(limit, request).await;
+    }
+
+    pub(crate) fn subscribers(&self) -> &SubscribersSlot {
+        &self.shared.subscribers
+    }
+}
+
+#[doc(hidden)]
+impl<'a> InternalClient<'a> {
+    /// A clone for a long transfer. The time for which overload holds a write back doesn't count towards its deadline, nor does
+    /// the time in which a large answer is on its way. Both end at [`MAX_DEADLINE`]. Its writes of keys yield to other clients.
+    #[must_use]
+    pub fn for_bulk(self) -> Client {
+        self.client.with(|options| options.is_bulk = true)
+    }
+
+    /// Calls `note` for each write that this client or a clone refuses as overloaded, without sending it.
+    pub fn note_refusals(self, note: impl Fn() + Send + Sync + 'static) {
+        self.client.shared.lanes.windows.on_refusal.get_or_init(|| Box::new(note));
+    }
+
+    /// A clone whose writes take turns with those of the others.
+    #[must_use]
+    pub fn for_new_caller(self) -> Client {
+        self.client.with(|options| options.caller = lock(&self.client.shared.router.rng).random())
+    }
+
+    /// [`Client::view`], with what else the client needs to route by it.
+    pub async fn map(self) -> Result<Arc<Map>, Error> {
+        let (view, growth) = ask(self.client, None, Routes).await?;
+        let router = &self.client.shared.router;
+        let map = router.note(Map::new(view, growth).ok_or_else(unexpected)?);
+        if router.cached().is_none_or(|known| known.swarm != map.swarm) {
+            self.client.shared.refresh_view().await;
+        }
+        router.own.replacement_error().map_or(Ok(map), Err)
+    }
+
     /// Sends a request to one node.
     ///
     /// # Errors
     /// If the node refused, or did not answer before the deadline. [`Error::Unknown`]: a change may have been made.
-    #[doc(hidden)]
-    pub async fn ask<A: Listed>(&self, node: NodeId, request: A) -> Result<A::Answer, Error> {
-        ask(self, Some(node), request).await
+    pub async fn ask<A: Listed>(self, node: NodeId, request: A) -> Result<A::Answer, Error> {
+        ask(self.client, Some(node), request).await
     }
 
     /// Writes to the partition of the operation's key.
-    #[doc(hidden)]
-    pub async fn write(&self, mut operation: Operation) -> Result<Reply, Error> {
+    pub async fn write(self, mut operation: Operation) -> Result<Reply, Error> {
         operation.check()?;
-        let put = self.options.cache.as_ref().and_then(|cache| cache::OwnPut::begin(cache, &mut operation));
-        let reply = Call::new(self, Action::Write(operation)).run().await?.reply()?;
+        let put =
+            self.client.options.cache.as_ref().and_then(|cache| cache::OwnPut::begin(cache, &mut operation));
+        let reply = Call::new(self.client, Action::Write(operation)).run().await?.reply()?;
         if let (Some(put), Reply::Written { version }) = (put, &reply) {
             put.finish(*version);
         }
@@ -405,84 +415,60 @@ impl<R: Rpc> Client<R> {
 
     /// Sends a write of several keys or locks to their partition. After [`Error::Split`], the caller must group them by
     /// partition again.
-    #[doc(hidden)]
-    pub async fn write_within(&self, partition: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+    pub async fn write_within(self, partition: PartitionRef, operation: Operation) -> Result<Reply, Error> {
         operation.check()?;
-        Call::new(self, Action::Write(operation)).within(partition).run().await?.reply()
+        Call::new(self.client, Action::Write(operation)).within(partition).run().await?.reply()
     }
 
     /// Queries the partition of the query's key.
-    #[doc(hidden)]
-    pub async fn read(&self, query: Query) -> Result<Answer, Error> {
+    pub async fn read(self, query: Query) -> Result<Answer, Error> {
         query.check()?;
-        Call::new(self, Action::read(query)).run().await?.answer()
+        Call::new(self.client, Action::read(query)).run().await?.answer()
     }
 
     /// Queries the given partition.
-    #[doc(hidden)]
-    pub async fn read_at(&self, partition: PartitionRef, query: Query) -> Result<Answer, Error> {
-        Call::new(self, Action::read_at(partition, query)).run().await?.answer()
-    }
-
-    /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
-    pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
-        self.shared.router.tell_linked(limit, request).await;
+    pub async fn read_at(self, partition: PartitionRef, query: Query) -> Result<Answer, Error> {
+        Call::new(self.client, Action::read_at(partition, query)).run().await?.answer()
     }
 
     /// The network.
-    #[doc(hidden)]
-    pub fn rpc(&self) -> &AnyRpc {
-        &self.shared.router.rpc
+    pub fn rpc(self) -> &'a AnyRpc {
+        &self.client.shared.router.rpc
     }
 
     /// The deadline of an operation.
-    #[doc(hidden)]
-    pub fn deadline(&self) -> Duration {
-        self.options.deadline
+    pub fn deadline(self) -> Duration {
+        self.client.options.deadline
     }
 
     /// The view by which the client routes operations.
-    #[doc(hidden)]
-    pub async fn known_view(&self) -> Result<Arc<Map>, Error> {
-        self.check_open()?;
-        match self.shared.router.cached() {
+    pub async fn known_view(self) -> Result<Arc<Map>, Error> {
+        self.client.check_open()?;
+        match self.client.shared.router.cached() {
             Some(view) => Ok(view),
             None => self.map().await,
         }
     }
 
     /// Requests a new view, if the client has one.
-    #[doc(hidden)]
-    pub async fn update_view(&self) {
-        if self.shared.router.cached().is_some() {
-            self.shared.router.fetch().await;
+    pub async fn update_view(self) {
+        if self.client.shared.router.cached().is_some() {
+            self.client.shared.router.fetch().await;
         }
     }
 
-    pub(crate) fn subscribers(&self) -> &SubscribersSlot {
-        &self.shared.subscribers
-    }
-
     /// The client's clock.
-    #[doc(hidden)]
-    pub fn clock(&self) -> Clock {
-        Arc::clone(&self.shared.clock)
+    pub fn clock(self) -> Clock {
+        Arc::clone(&self.client.shared.clock)
     }
 
     /// The time, by the client's clock.
-    #[doc(hidden)]
-    pub fn now(&self) -> Timestamp {
-        self.shared.now()
+    pub fn now(self) -> Timestamp {
+        self.client.shared.now()
     }
 }
 
-impl<R> Clone for Client<R> {
-    fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
-    }
-}
-
-impl<R> fmt::Debug for Client<R> {
+impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
             .field("session", &self.shared.session)

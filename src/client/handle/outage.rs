@@ -35,16 +35,19 @@ impl OutageNotice {
 impl Client {
     /// The end of a wait that begins now. `None`: there is no wait, and a request has its usual deadline.
     pub(crate) fn end_of(&self, wait: Duration) -> Option<Timestamp> {
-        (!wait.is_zero()).then(|| self.now() + wait)
+        (!wait.is_zero()).then(|| self.internal().now() + wait)
     }
 
     /// A clone whose next request ends soon after the [end of a wait](Self::end_of).
     pub(crate) fn ending_at(&self, end: Option<Timestamp>) -> Self {
         let Some(end) = end else { return self.clone() };
-        let limit = end.since(self.now()).saturating_add(LATE.max(self.deadline() / LATE_SHARE));
+        let limit = end
+            .since(self.internal().now())
+            .saturating_add(LATE.max(self.internal().deadline() / LATE_SHARE));
         // A missing leader gets twice the quorum wait. The call must give up before its deadline, which could cut off an
         // answer, and so turn a refusal into an unknown outcome.
-        self.with_deadline(limit.min(self.deadline())).with_quorum_wait(self.options.timeout.min(limit / 3))
+        self.with_deadline(limit.min(self.internal().deadline()))
+            .with_quorum_wait(self.options.timeout.min(limit / 3))
     }
 
     /// Repeats an idempotent step while it fails with an outage, until the [end of a wait](Self::end_of). The step gets a
@@ -56,10 +59,12 @@ impl Client {
         step: impl Fn(Self) -> Boxed<'a, Result<T, E>>,
     ) -> Result<T, E> {
         let mut notice = OutageNotice::default();
-        let mut step_end = end.map(|end| end.max(self.now() + FAILOVER - LATE));
+        let mut step_end = end.map(|end| end.max(self.internal().now() + FAILOVER - LATE));
         loop {
             match step(self.ending_at(std::mem::replace(&mut step_end, end))).await {
-                Err(cause) if is_outage(&cause) && end.is_some_and(|end| self.now() + PAUSE < end) => {
+                Err(cause)
+                    if is_outage(&cause) && end.is_some_and(|end| self.internal().now() + PAUSE < end) =>
+                {
                     notice.give(&cause);
                 }
                 result => return result,

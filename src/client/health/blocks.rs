@@ -44,7 +44,7 @@ pub struct BlockHealth {
 /// # Errors
 /// [`Error::Unfinished`] if the node runs a version that doesn't count its blocks; or if it doesn't respond.
 pub async fn count_of(client: &Client, node: NodeId, afresh: bool) -> Result<Option<BlockCount>, Error> {
-    match client.with_deadline(RESPONSE_LIMIT).ask(node, CountBlocks { afresh }).await {
+    match client.with_deadline(RESPONSE_LIMIT).internal().ask(node, CountBlocks { afresh }).await {
         // It runs an older binary, or is reached through one.
         Err(Error::Refused(_)) => Err(Error::Unfinished),
         count => Ok(count?.map(|count| *count)),

@@ -214,7 +214,7 @@ impl RepeatedCheckup {
         view: SwarmView,
         statuses: Option<Vec<NodeStatus>>,
     ) -> Checkup {
-        self.kept.take_if(|kept| kept.swarm != view.swarm || kept.until <= client.now());
+        self.kept.take_if(|kept| kept.swarm != view.swarm || kept.until <= client.internal().now());
         let known = Gathered {
             here: Vec::new(),
             statuses,
@@ -224,7 +224,7 @@ impl RepeatedCheckup {
         let checkup = Checkup::complete(client, view, self.purpose, known).await;
         self.kept.get_or_insert_with(|| KeptFacts {
             swarm: checkup.view.swarm,
-            until: client.now() + KEPT_FOR,
+            until: client.internal().now() + KEPT_FOR,
             diagnosis: checkup.diagnosis.clone(),
             differences: checkup.differences.clone(),
         });
@@ -271,7 +271,8 @@ async fn without_data(client: &Client, view: &SwarmView, here: &[NodeId]) -> Vec
 async fn hangs(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<NodeId, bool> {
     let client = &client.with_deadline(ANSWER_LIMIT);
     let refusing = statuses.iter().filter(|status| status.node != view.node && refuses_writes(status));
-    let ask = |node| async move { Some((node, client.ask(node, Describe).await.ok()?.disk_hangs)) };
+    let ask =
+        |node| async move { Some((node, client.internal().ask(node, Describe).await.ok()?.disk_hangs)) };
     join_all(ALL_AT_ONCE, refusing.map(|status| ask(status.node))).await.into_iter().flatten().collect()
 }
 

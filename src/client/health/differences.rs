@@ -31,8 +31,10 @@ impl Differences {
     /// Asks the members that have given these statuses what they have found.
     pub(super) async fn look(client: &Client, statuses: &[NodeStatus]) -> Self {
         let client = &client.with_deadline(ANSWER_LIMIT);
-        let answers =
-            join_all(CONCURRENT_MEMBERS, statuses.iter().map(|it| client.ask(it.node, GetVerification)));
+        let answers = join_all(
+            CONCURRENT_MEMBERS,
+            statuses.iter().map(|it| client.internal().ask(it.node, GetVerification)),
+        );
         Self::of(answers.await.into_iter().flatten())
     }
 
@@ -43,10 +45,10 @@ impl Differences {
     /// Lets the leaders compare all replicas now. Also returns the partitions of which not all voters were compared.
     pub async fn find(client: &Client, view: &SwarmView) -> Result<(Self, Vec<PartitionId>), Error> {
         let round = move |node| async move {
-            client.ask(node, Verify).await?;
+            client.internal().ask(node, Verify).await?;
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let answer = client.ask(node, GetVerification).await?;
+                let answer = client.internal().ask(node, GetVerification).await?;
                 if !answer.is_running {
                     return Ok(answer);
                 }

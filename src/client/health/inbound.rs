@@ -28,7 +28,9 @@ pub async fn can_be_dialled(
 ) -> Option<bool> {
     let others = elsewhere(view, node).filter(|other| linked.contains(other));
     let witnesses = others.sample(&mut rand::rng(), WITNESSES);
-    let asked = witnesses.into_iter().map(|to| client.rpc().call(to, DialBack { node }.into(), ANSWER_LIMIT));
+    let asked = witnesses
+        .into_iter()
+        .map(|to| client.internal().rpc().call(to, DialBack { node }.into(), ANSWER_LIMIT));
     join_all(WITNESSES, asked).await.into_iter().flatten().filter_map(DialBack::answer_in).max()
 }
 

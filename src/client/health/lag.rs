@@ -78,15 +78,17 @@ pub(super) async fn behind(
 
 /// The partitions whose marks a node has not been seen to reach in time.
 async fn still_missed(client: &Client, first: &NodeStatus, marks: &Marks) -> Vec<PartitionId> {
-    let until = client.now() + PATIENCE;
+    let until = client.internal().now() + PATIENCE;
     let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
     let mut missed = marks.missed_by(first);
-    while !missed.is_empty() && client.now() < until {
-        if let Ok(status) = client.with_deadline(until.since(client.now())).status(first.node).await {
+    while !missed.is_empty() && client.internal().now() < until {
+        if let Ok(status) =
+            client.with_deadline(until.since(client.internal().now())).status(first.node).await
+        {
             missed = marks.missed_by(&status);
         }
         if !missed.is_empty() {
-            sleep(backoff.advance().min(until.since(client.now()))).await;
+            sleep(backoff.advance().min(until.since(client.internal().now()))).await;
         }
     }
     missed

@@ -16,7 +16,7 @@ pub struct LoadReport(Option<Box<NodeLoad>>);
 
 impl LoadReport {
     pub async fn look(client: &Client, node: NodeId) -> Self {
-        Self(client.ask(node, GetLoad).await.ok())
+        Self(client.internal().ask(node, GetLoad).await.ok())
     }
 
     /// A warning after a line break, if the node is overloaded.

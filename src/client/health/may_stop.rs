@@ -69,7 +69,7 @@ pub enum Obstacle {
 
 /// The statuses of all present members with data that answer.
 pub async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatus> {
-    client.statuses(view, ANSWER_LIMIT).await
+    client.internal().statuses(view, ANSWER_LIMIT).await
 }
 
 impl MayStop {

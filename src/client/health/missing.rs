@@ -141,7 +141,7 @@ pub async fn count_without_majority(
     }
     let Ok(mut later) = client.view().await else { return first.len() };
     later.members.retain(|member| Some(member.node) != absent);
-    let second = without_majority(&later, &client.statuses(&later, limit).await);
+    let second = without_majority(&later, &client.internal().statuses(&later, limit).await);
     // A growth gives the partitions other numbers.
     if later.partitions == view.partitions { second.intersection(&first).count() } else { second.len() }
 }
@@ -204,7 +204,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_member_that_takes_more_than_a_second_for_each_answer_is_not_missing() {
         let client = client_of(view(1), Duration::from_millis(1_500), || vec![status(1, Vec::new())]);
-        assert_eq!(client.statuses(&view(1), Duration::from_secs(5)).await.len(), 1);
+        assert_eq!(client.internal().statuses(&view(1), Duration::from_secs(5)).await.len(), 1);
     }
 
     #[test]

@@ -38,12 +38,13 @@ impl PeerHealth {
         let client = &client.with_deadline(ANSWER_LIMIT);
         let others = statuses.iter().filter(|it| it.node != view.node && !it.replicas.is_empty());
         let nodes: Vec<NodeId> = others.map(|status| status.node).chain([view.node]).collect();
-        let ask = |node| async move { (node, client.ask(node, ListPeers).await.unwrap_or_default()) };
+        let ask =
+            |node| async move { (node, client.internal().ask(node, ListPeers).await.unwrap_or_default()) };
         let mut health = Self::judge(view.node, join_all(ALL_AT_ONCE, nodes.into_iter().map(ask)).await);
         let answering = statuses.iter().map(|status| status.node);
         let unsteady: Vec<_> =
             answering.filter(|it| health.of(*it).passed_over == Some(Handicap::Unsteady)).collect();
-        let ask = |node| async move { (node, client.ask(node, GetLoad).await.ok()) };
+        let ask = |node| async move { (node, client.internal().ask(node, GetLoad).await.ok()) };
         for (node, load) in join_all(ALL_AT_ONCE, unsteady.into_iter().map(ask)).await {
             health.0.entry(node).or_default().slow_sync_ms = load.and_then(|load| load.slow_sync_ms);
         }

@@ -83,7 +83,7 @@ pub enum Unready {
 /// The status of a node. If its replicas reach enough voters and only lack leaders, waits briefly for those: the failure
 /// of another node must not fail a probe.
 pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<NodeStatus, Error> {
-    let until = client.now() + ELECTION_LIMIT;
+    let until = client.internal().now() + ELECTION_LIMIT;
     loop {
         let status = client.status(node).await?;
         let is_reached = |voter| voter == node || status.links.contains(&voter);
@@ -91,7 +91,7 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
             .replicas
             .iter()
             .all(|it| it.has_quorum || it.is_sound() && it.quorum().is_met_by(is_reached));
-        if !may_serve || status.replicas.iter().all(|it| it.has_quorum) || client.now() >= until {
+        if !may_serve || status.replicas.iter().all(|it| it.has_quorum) || client.internal().now() >= until {
             return Ok(status);
         }
         tokio::time::sleep(ELECTION_PAUSE).await;
@@ -127,7 +127,7 @@ pub async fn own_readiness(client: &Client, status: &NodeStatus, marks: &mut Mar
     let unmarked = status.replicas.iter().filter(|replica| !marks.has(replica.partition));
     let leaders: BTreeSet<NodeId> = unmarked.filter_map(|replica| replica.leader).collect();
     let ask = |leader| async move {
-        Status::answer_in(client.rpc().call(leader, Status.into(), LEADER_LIMIT).await.ok()?)
+        Status::answer_in(client.internal().rpc().call(leader, Status.into(), LEADER_LIMIT).await.ok()?)
     };
     for leader in join_all(ALL_AT_ONCE, leaders.into_iter().map(ask)).await.into_iter().flatten() {
         marks.note(&leader);
@@ -137,7 +137,9 @@ pub async fn own_readiness(client: &Client, status: &NodeStatus, marks: &mut Mar
 
 async fn readiness_by(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
     // A disk that is only full is no reason to send clients elsewhere.
-    if refuses_writes(status) && client.ask(status.node, Describe).await.is_ok_and(|it| it.disk_hangs) {
+    if refuses_writes(status)
+        && client.internal().ask(status.node, Describe).await.is_ok_and(|it| it.disk_hangs)
+    {
         return Err(Unready::DiskHangs);
     }
     serves(status)?;
@@ -176,7 +178,7 @@ async fn reaches_quorum(client: &Client, own: &NodeStatus) -> Result<bool, Error
 /// The part of readiness that counts only until the node is first ready.
 async fn has_started(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
     let node = status.node;
-    let phase = match client.ask(node, GetStartPhase).await? {
+    let phase = match client.internal().ask(node, GetStartPhase).await? {
         StartPhase::Started => return Ok(()),
         phase => phase,
     };
@@ -191,7 +193,7 @@ async fn has_started(client: &Client, status: &NodeStatus, marks: &mut Marks) ->
         }
     }
     // Before the caller stops the next node. If this client lacks the right, the node finds out by itself.
-    drop(client.ask(node, NoteReady).await);
+    drop(client.internal().ask(node, NoteReady).await);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Asks a node.
 pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
-    client.with_deadline(ANSWER_LIMIT).ask(node, Diagnose).await.unwrap_or_default()
+    client.with_deadline(ANSWER_LIMIT).internal().ask(node, Diagnose).await.unwrap_or_default()
 }
 
 /// Why clients should not use this node, if so.

@@ -24,23 +24,23 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// An open invitation. It closes when it is dropped, after some seconds.
 #[derive(Debug)]
-pub struct Invitation<R = AnyRpc> {
-    client: Client<R>,
+pub struct Invitation {
+    client: Client,
     node: NodeId,
     id: u128,
     ticket: Hidden<String>,
     known: u64,
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Lets one guest have this ticket for a short code. The node at `node` keeps the code, and the guest must reach it.
-    pub fn invite(&self, node: NodeId, ticket: impl Into<String>) -> Invitation<R> {
+    pub fn invite(&self, node: NodeId, ticket: impl Into<String>) -> Invitation {
         let ticket = Hidden(ticket.into());
         Invitation { client: self.clone(), node, id: rand::random(), ticket, known: 0 }
     }
 }
 
-impl<R: Rpc> Invitation<R> {
+impl Invitation {
     /// Waits for news: at first the code, then a new one or the end. Nothing is lost if this is dropped.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ impl<R: Rpc> Invitation<R> {
                 timeout_ms: WAIT_MS,
             };
             self.client.check_open()?;
-            match self.client.rpc().call(self.node, Request::Invite(request), ANSWER_LIMIT).await {
+            match self.client.internal().rpc().call(self.node, Request::Invite(request), ANSWER_LIMIT).await {
                 Ok(Response::Invitation(view)) if view.step == self.known => last_answer = Instant::now(),
                 Ok(Response::Invitation(view)) => {
                     self.known = view.step;

@@ -112,7 +112,7 @@ pub(super) async fn carry_out<W: Work>(
     let mut workers = JobWorkers { without, ..JobWorkers::default() };
     while !plan.is_done() {
         let placement = transfer.placement(false).await?;
-        let now = client.now();
+        let now = client.internal().now();
         for attempt in workers.assign(client, &placement, work, plan, now) {
             let request = work.request(attempt, plan);
             let client = client.clone();
@@ -131,13 +131,13 @@ pub(super) async fn carry_out<W: Work>(
         };
         // The task is never cancelled, so this is a panic in this program.
         let (attempt, result) = ended.map_err(|_| JobFailure::NoNode)?;
-        let now = client.now();
+        let now = client.internal().now();
         workers.ended(attempt.node, result.as_ref().err(), now);
         if let Err(error) = &result {
             tracing::debug!(peer = %attempt.node, task = ?attempt.task, %error, "a task failed and will be retried");
         }
         if let Err(WorkError::RunLost { task }) = &result {
-            let linked = client.rpc().linked();
+            let linked = client.internal().rpc().linked();
             if let Some(gone) = plan.keeper(*task).filter(|node| !linked.contains(node)) {
                 plan.lose_node(gone);
             }
@@ -151,15 +151,15 @@ pub(super) async fn carry_out<W: Work>(
 
 /// Requests links with all members, and returns those that are linked: all of them, or those within a time limit.
 pub(super) async fn link_all(client: &Client, placement: &Placement) -> Vec<NodeId> {
-    let rpc = client.rpc();
+    let rpc = client.internal().rpc();
     for node in placement.workers() {
         rpc.request_link(*node, placement.addresses(*node));
     }
-    let until = client.now() + LINK_LIMIT;
+    let until = client.internal().now() + LINK_LIMIT;
     loop {
         let mut linked = rpc.linked();
         linked.retain(|node| placement.workers().contains(node));
-        if linked.len() == placement.workers().len() || client.now() >= until {
+        if linked.len() == placement.workers().len() || client.internal().now() >= until {
             return linked;
         }
         tokio::time::sleep(LINK_PAUSE).await;
@@ -168,9 +168,9 @@ pub(super) async fn link_all(client: &Client, placement: &Placement) -> Vec<Node
 
 /// Fails at once if the client may run no jobs, instead of with each task. Ends a job that does not exist to find out.
 pub(super) async fn check_rights(client: &Client) -> Result<(), Error> {
-    let view = client.known_view().await?;
+    let view = client.internal().known_view().await?;
     let request = Request::Work { swarm: view.swarm, request: WorkRequest::End { job: JobId(0) } };
-    match client.rpc().call(view.node, request, client.deadline()).await {
+    match client.internal().rpc().call(view.node, request, client.internal().deadline()).await {
         Ok(Response::Refused(Refusal::Denied(rights))) => Err(Error::Denied(rights)),
         _ => Ok(()),
     }
@@ -195,7 +195,7 @@ pub(super) async fn keep_alive(client: &Client, job: JobId) -> Infallible {
 /// The members that run tasks and have a link. Requests links with all, because a client closes those that it doesn't
 /// use.
 pub(super) fn linked_workers(client: &Client, placement: &Placement) -> Vec<NodeId> {
-    let rpc = client.rpc();
+    let rpc = client.internal().rpc();
     let linked = rpc.linked();
     for node in placement.workers() {
         rpc.request_link(*node, placement.addresses(*node));
@@ -296,7 +296,7 @@ pub(super) async fn ask(
     node: NodeId,
     request: WorkRequest,
 ) -> Result<WorkResponse, WorkError> {
-    let rpc = client.rpc();
+    let rpc = client.internal().rpc();
     // Each call of the program has the whole time limit.
     let calls_take = match &request {
         WorkRequest::Map { call, input: MapInput::Slices { slices, keeps_going, .. }, .. } => {

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::marker::PhantomData;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
 use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, Outcome, Via};
+use crate::handle::{Client, Error, Outcome};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_compute::programs::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
@@ -281,25 +280,25 @@ impl From<Error> for JobError {
 }
 
 /// # Jobs, sorting and datasets
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
     /// have it. `roundtable::docs::usage` lists the built-in programs.
     ///
     /// The name may be that of a command that members offer (`roundtable up --program`). The command then runs for each
     /// record, and again if its member is lost or may be broken. Each line that it prints is a record of the output.
-    pub fn job(&self, program: &str) -> Job<R> {
+    pub fn job(&self, program: &str) -> Job {
         let named = |ProgramName { name, version }| ProgramRef::Named { name, version };
         self.new_job(program.parse().map(named))
     }
 
     /// As [`Client::job`], for an [uploaded](Client::upload) program.
-    pub fn job_of(&self, program: ProgramRef) -> Job<R> {
+    pub fn job_of(&self, program: ProgramRef) -> Job {
         self.new_job(Ok(program))
     }
 
-    fn new_job(&self, program: Result<ProgramRef, ProgramNameError>) -> Job<R> {
+    fn new_job(&self, program: Result<ProgramRef, ProgramNameError>) -> Job {
         let spec = JobSpec {
-            client: self.erased(),
+            client: self.clone(),
             program,
             arguments: Vec::new(),
             limits: Limits::default(),
@@ -311,7 +310,7 @@ impl<R: Rpc> Client<R> {
             id: JobId(rand::random()),
             output_id: DatasetId(rand::random()),
         };
-        Job { output: LatestOutput::new(spec.output_id), spec, rpc: PhantomData }
+        Job { output: LatestOutput::new(spec.output_id), spec }
     }
 }
 
@@ -340,10 +339,9 @@ enum Input {
 /// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
 /// what they keep for it after some minutes.
 #[must_use]
-pub struct Job<R = AnyRpc> {
+pub struct Job {
     spec: JobSpec,
     output: LatestOutput,
-    rpc: Via<R>,
 }
 
 /// What to run, on what, and where to.
@@ -362,7 +360,7 @@ struct JobSpec {
     output_id: DatasetId,
 }
 
-impl<R: Rpc> Job<R> {
+impl Job {
     /// Adds an argument for the program: at most [`MAX_ARGUMENTS`], with [`MAX_ARGUMENT_BYTES`] in total.
     pub fn argument<A>(mut self, argument: impl IntoBytes<A>) -> Self {
         self.spec.arguments.push(ByteBuf::from(bytes_of(argument)));
@@ -422,7 +420,7 @@ impl<R: Rpc> Job<R> {
     pub fn run<P: FnMut(JobProgress) + Send>(
         &self,
         mut progress: P,
-    ) -> impl Future<Output = Result<JobSummary, JobError>> + Send + use<R, P> {
+    ) -> impl Future<Output = Result<JobSummary, JobError>> + Send + use<P> {
         let spec = JobSpec { output_id: self.output.renew(), ..self.spec.clone() };
         async move { spec.run(&mut progress).await }
     }
@@ -436,7 +434,7 @@ impl<R: Rpc> Job<R> {
     pub fn collect<P: FnMut(JobProgress) + Send>(
         &self,
         mut progress: P,
-    ) -> impl Future<Output = Result<(Vec<Vec<u8>>, JobSummary), JobError>> + Send + use<R, P> {
+    ) -> impl Future<Output = Result<(Vec<Vec<u8>>, JobSummary), JobError>> + Send + use<P> {
         let spec = self.spec.clone();
         async move {
             let result = spec.collect(&mut progress).await;
@@ -740,7 +738,7 @@ impl JobSpec {
         match self.input.clone().ok_or(JobError::NoInput)? {
             Input::Dataset(name) => Ok(JobSource::Dataset(self.client.dataset(name).input().await?)),
             Input::Keys(prefix) => {
-                Ok(JobSource::Keys { prefix, division: self.client.map().await?.division() })
+                Ok(JobSource::Keys { prefix, division: self.client.internal().map().await?.division() })
             }
         }
     }
@@ -860,7 +858,7 @@ fn named_as(program: &ProgramRef) -> String {
     }
 }
 
-impl<R> fmt::Debug for Job<R> {
+impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Job")
             .field("id", &self.spec.id)

@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::datasets::{BlockTransfer, Placement};
-use crate::handle::Client;
+use crate::handle::{Client, InternalClient};
 use roundtable_core::id::NodeId;
 use roundtable_net::Rpc;
 
 /// A member counts as lost after this time without a link.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
-impl<R: Rpc> Client<R> {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Whether scratch datasets work now: each member that stores blocks is reachable.
-    #[doc(hidden)]
-    pub async fn allows_scratch(&self) -> bool {
-        let client = self.erased();
+    pub async fn allows_scratch(self) -> bool {
+        let client = self.client.clone();
         let asked = async {
             let placement = BlockTransfer::new(client.clone()).await.ok()?.placement(false).await.ok()?;
             Some(missing(&placement, &link_all(&client, &placement).await).is_none())
@@ -31,12 +31,12 @@ impl<R: Rpc> Client<R> {
 
 /// Waits until a member that stores blocks is lost, and returns it.
 pub(super) async fn lost_member(client: &Client, placement: &Placement) -> NodeId {
-    let mut complete_at = client.now();
+    let mut complete_at = client.internal().now();
     loop {
         match missing(placement, &linked_workers(client, placement)) {
-            Some(node) if client.now().since(complete_at) >= LOST_AFTER => return node,
+            Some(node) if client.internal().now().since(complete_at) >= LOST_AFTER => return node,
             Some(_) => {}
-            None => complete_at = client.now(),
+            None => complete_at = client.internal().now(),
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

@@ -72,7 +72,7 @@ impl Fetching {
         for run in runs {
             let (sender, receiver) = mpsc::channel(READ_AHEAD);
             let is_remote = Some(run.node) != me;
-            let rpc = client.rpc().clone();
+            let rpc = client.internal().rpc().clone();
             let permits = Arc::clone(&permits);
             let moved = is_remote.then(|| Arc::clone(&moved));
             tasks.spawn(boxed(

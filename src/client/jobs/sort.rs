@@ -14,7 +14,6 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +25,7 @@ use super::scratch::lost_member;
 use super::stream::MadeRuns;
 use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, Placement, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, Outcome, Via};
+use crate::handle::{Client, Error, Outcome};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_compute::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
 use roundtable_compute::table::{Keying, Tally};
@@ -159,11 +158,11 @@ impl From<Error> for SortError {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A sort of the dataset `input` into a new one named `output`; start it with [`Sort::run`].
-    pub fn sort<I, O>(&self, input: impl IntoBytes<I>, output: impl IntoBytes<O>, order: Order) -> Sort<R> {
+    pub fn sort<I, O>(&self, input: impl IntoBytes<I>, output: impl IntoBytes<O>, order: Order) -> Sort {
         let spec = SortSpec {
-            client: self.erased(),
+            client: self.clone(),
             input: bytes_of(input),
             output: bytes_of(output),
             order,
@@ -171,7 +170,7 @@ impl<R: Rpc> Client<R> {
             job: JobId(rand::random()),
             id: DatasetId(rand::random()),
         };
-        Sort { output: LatestOutput::new(spec.id), spec, rpc: PhantomData }
+        Sort { output: LatestOutput::new(spec.id), spec }
     }
 }
 
@@ -179,10 +178,9 @@ impl<R: Rpc> Client<R> {
 ///
 /// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
 /// what they keep for it after some minutes.
-pub struct Sort<R = AnyRpc> {
+pub struct Sort {
     spec: SortSpec,
     output: LatestOutput,
-    rpc: Via<R>,
 }
 
 /// What to sort, how, and where to.
@@ -209,7 +207,7 @@ pub struct Rows {
     pub top: Vec<u8>,
 }
 
-impl<R: Rpc> Sort<R> {
+impl Sort {
     /// Sorts rows instead of records. May fail with [`WorkError::NoKeys`].
     #[doc(hidden)]
     #[must_use]
@@ -237,7 +235,7 @@ impl<R: Rpc> Sort<R> {
     pub fn run<P: FnMut(SortProgress) + Send>(
         &self,
         mut progress: P,
-    ) -> impl Future<Output = Result<SortSummary, SortError>> + Send + use<R, P> {
+    ) -> impl Future<Output = Result<SortSummary, SortError>> + Send + use<P> {
         let spec = SortSpec { id: self.output.renew(), ..self.spec.clone() };
         async move { spec.run(&mut progress).await }
     }
@@ -593,7 +591,7 @@ impl SortSpec {
     }
 }
 
-impl<R> fmt::Debug for Sort<R> {
+impl fmt::Debug for Sort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sort")
             .field("job", &self.spec.job)

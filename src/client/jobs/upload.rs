@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use crate::datasets::DatasetError;
-use crate::handle::{Client, Outcome};
+use crate::handle::{Client, InternalClient, Outcome};
 use roundtable_compute::programs::{MAX_COMPONENT_BYTES, ProgramError};
 use roundtable_core::dataset::Format;
 use roundtable_net::Rpc;
@@ -42,7 +42,7 @@ impl UploadError {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Uploads a program for [`Client::job_of`]: a WebAssembly component with the interface in
     /// `roundtable::docs::programs`. With the feature `wasm`, it is compiled and checked first. Uploading
     /// the same program again transfers no data.
@@ -53,7 +53,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If the component is not a valid program, or cannot be stored. The error says whether it may have been uploaded.
     pub async fn upload(&self, component: Vec<u8>) -> Result<ProgramRef, UploadError> {
-        self.erased().store_program(component).await
+        self.clone().store_program(component).await
     }
 }
 
@@ -78,14 +78,16 @@ impl Client {
             Err(error) => Err(error.into()),
         }
     }
+}
 
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// The component with this hash.
     #[cfg(feature = "wasm")]
-    #[doc(hidden)]
-    pub async fn uploaded(&self, sha256: &[u8; 32]) -> Result<Vec<u8>, UploadError> {
+    pub async fn uploaded(self, sha256: &[u8; 32]) -> Result<Vec<u8>, UploadError> {
         use futures::TryStreamExt as _;
 
-        let reader = self.dataset(name(sha256)).read().await?;
+        let reader = self.client.dataset(name(sha256)).read().await?;
         // The dataset also contains the length of each record: 4 bytes.
         check_length(reader.summary().bytes.saturating_sub(4 * reader.summary().records))?;
         let mut component = Vec::new();

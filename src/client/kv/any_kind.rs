@@ -5,7 +5,7 @@ use futures::stream::{BoxStream, StreamExt};
 
 use super::listing::{ListOptions, sorted};
 use super::watch::{KeyChange, Watcher};
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use roundtable_core::id::Version;
 use roundtable_state_machine::Entry;
 use roundtable_state_machine::collection::AnyEntry;
@@ -33,26 +33,26 @@ impl From<KeyChange> for AnyChange {
 }
 
 impl Client {
-    /// A clone that passes on envelopes. Its caller must convert each entry to an [`AnyEntry`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_all_kinds(&self) -> Self {
-        self.with(|options| options.takes_envelopes = true)
-    }
-
     pub(crate) fn can_show(&self, entry: &Entry) -> bool {
         self.options.takes_envelopes || !entry.is_envelope()
     }
+}
 
-    #[doc(hidden)]
-    pub async fn get_any(&self, key: &[u8]) -> Result<Option<AnyEntry>, Error> {
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// A clone that passes on envelopes. Its caller must convert each entry to an [`AnyEntry`].
+    #[must_use]
+    pub fn of_all_kinds(self) -> Client {
+        self.client.with(|options| options.takes_envelopes = true)
+    }
+
+    pub async fn get_any(self, key: &[u8]) -> Result<Option<AnyEntry>, Error> {
         Ok(self.of_all_kinds().get(key).await?.map(AnyEntry::from))
     }
 
     /// [`Client::scan`] of all kinds, for a caller that says what it wants.
-    #[doc(hidden)]
     pub fn list_keys(
-        &self,
+        self,
         prefix: &[u8],
         options: ListOptions,
     ) -> BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>> {
@@ -62,8 +62,7 @@ impl Client {
     }
 
     /// Watches the keys with a prefix, or only the key that `is_key`.
-    #[doc(hidden)]
-    pub fn watch_any(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<AnyChange, Error>> {
+    pub fn watch_any(self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<AnyChange, Error>> {
         Watcher::new(self.of_all_kinds(), prefix, is_key).into_any_changes()
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::handle::Client;
+use crate::handle::{Client, InternalClient};
 use crate::routing::map::{Map, PartitionRef};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::vec_map::VecMap;
@@ -35,58 +35,6 @@ fn confirms(stamp: Option<&Answer>, read: Option<&Answer>) -> bool {
 }
 
 impl Client {
-    /// For each key, what [`Request::Glance`] answers.
-    #[doc(hidden)]
-    pub async fn read_batch(&self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
-        let mut answers = vec![None; keys.len()];
-        if keys.len() > MAX_GLANCED {
-            return if with_values { self.read_by_partition(keys).await } else { answers };
-        }
-        let Some(view) = self.shared.router.cached().filter(|_| keys.len() > 1) else { return answers };
-        for (number, answer) in self.glance(view.swarm, keys, &self.by_leader(&view, keys), with_values).await
-        {
-            answers[number] = answer;
-        }
-        answers
-    }
-
-    /// The entries that these keys had at one moment. `None`: a key has changed meanwhile, or a leader can't answer at once.
-    ///
-    /// One node answers for all its keys at one moment: the client's own, or the only leader. The other keys are read before
-    /// that, and confirmed after it, as in `transactions::stamps`.
-    #[doc(hidden)]
-    pub async fn read_at_one_moment(&self, keys: &[&Key]) -> Option<Vec<Option<Entry>>> {
-        let view = self.shared.router.cached().filter(|_| keys.len() <= MAX_GLANCED)?;
-        let mut others = self.by_leader(&view, keys);
-        let home = self.rpc().home();
-        let is_alone = others.len() == 1;
-        let middle: Vec<_> = others.extract_if(.., |(leader, _)| is_alone || Some(*leader) == home).collect();
-        let glance = |groups, with_values| self.glance(view.swarm, keys, groups, with_values);
-
-        let before = glance(&others, true).await;
-        let is_absent = |(_, answer): &(_, _)| matches!(answer, Some(Answer::Entry(None)));
-        let first_stamps =
-            if before.iter().any(is_absent) { Some(glance(&others, false).await) } else { None };
-        let at_the_moment = glance(&middle, true).await;
-        if before.iter().chain(&at_the_moment).filter(|(_, answer)| answer.is_some()).count() < keys.len() {
-            return None;
-        }
-        let stamps = glance(&others, false).await;
-        let is_confirmed = stamps.len() == before.len()
-            && first_stamps.is_none_or(|first| first == stamps)
-            && before
-                .iter()
-                .zip(&stamps)
-                .all(|((_, read), (_, stamp))| confirms(stamp.as_ref(), read.as_ref()));
-
-        let mut entries = vec![None; keys.len()];
-        for (number, answer) in before.into_iter().chain(at_the_moment) {
-            let Answer::Entry(entry) = answer? else { return None };
-            entries[number] = entry;
-        }
-        is_confirmed.then_some(entries)
-    }
-
     /// Leaves out invalid keys, and those without a known leader.
     fn by_leader(&self, view: &Map, keys: &[&Key]) -> Vec<LedKeys> {
         let mut by_leader = VecMap::<NodeId, Vec<usize>>::new();
@@ -111,7 +59,8 @@ impl Client {
             let keys = numbers.iter().map(|number| keys[*number].clone()).collect();
             let request = Request::Glance { swarm, keys, with_values };
             self.check_rights(&request).ok()?;
-            match self.rpc().call(*leader, request, TIMEOUT.min(self.deadline())).await {
+            match self.internal().rpc().call(*leader, request, TIMEOUT.min(self.internal().deadline())).await
+            {
                 Ok(Response::Glances(found)) => Some(found),
                 _ => None,
             }
@@ -126,9 +75,9 @@ impl Client {
 
     async fn read_by_partition(&self, keys: &[&Key]) -> Vec<Option<Answer>> {
         // The caller's own reads wait for a failover.
-        let client = &self.with_deadline(self.deadline() / 2).with_quorum_wait(Duration::ZERO);
+        let client = &self.with_deadline(self.internal().deadline() / 2).with_quorum_wait(Duration::ZERO);
         let mut answers = vec![None; keys.len()];
-        let Ok(view) = client.known_view().await else { return answers };
+        let Ok(view) = client.internal().known_view().await else { return answers };
         let mut by_partition = VecMap::<_, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
             by_partition.entry(view.partition_of(&key.name)).or_default().push(number);
@@ -139,7 +88,7 @@ impl Client {
         }
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
-            (page, client.read_at(partition, Query::GetMany { keys }).await)
+            (page, client.internal().read_at(partition, Query::GetMany { keys }).await)
         };
         for (page, answer) in join_all(PARALLEL, pages.into_iter().map(ask)).await {
             let Ok(Answer::Entries(found)) = answer else { continue };
@@ -153,6 +102,62 @@ impl Client {
     }
 }
 
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// For each key, what [`Request::Glance`] answers.
+    pub async fn read_batch(self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
+        let mut answers = vec![None; keys.len()];
+        if keys.len() > MAX_GLANCED {
+            return if with_values { self.client.read_by_partition(keys).await } else { answers };
+        }
+        let Some(view) = self.client.shared.router.cached().filter(|_| keys.len() > 1) else {
+            return answers;
+        };
+        for (number, answer) in
+            self.client.glance(view.swarm, keys, &self.client.by_leader(&view, keys), with_values).await
+        {
+            answers[number] = answer;
+        }
+        answers
+    }
+
+    /// The entries that these keys had at one moment. `None`: a key has changed meanwhile, or a leader can't answer at once.
+    ///
+    /// One node answers for all its keys at one moment: the client's own, or the only leader. The other keys are read before
+    /// that, and confirmed after it, as in `transactions::stamps`.
+    pub async fn read_at_one_moment(self, keys: &[&Key]) -> Option<Vec<Option<Entry>>> {
+        let view = self.client.shared.router.cached().filter(|_| keys.len() <= MAX_GLANCED)?;
+        let mut others = self.client.by_leader(&view, keys);
+        let home = self.rpc().home();
+        let is_alone = others.len() == 1;
+        let middle: Vec<_> = others.extract_if(.., |(leader, _)| is_alone || Some(*leader) == home).collect();
+        let glance = |groups, with_values| self.client.glance(view.swarm, keys, groups, with_values);
+
+        let before = glance(&others, true).await;
+        let is_absent = |(_, answer): &(_, _)| matches!(answer, Some(Answer::Entry(None)));
+        let first_stamps =
+            if before.iter().any(is_absent) { Some(glance(&others, false).await) } else { None };
+        let at_the_moment = glance(&middle, true).await;
+        if before.iter().chain(&at_the_moment).filter(|(_, answer)| answer.is_some()).count() < keys.len() {
+            return None;
+        }
+        let stamps = glance(&others, false).await;
+        let is_confirmed = stamps.len() == before.len()
+            && first_stamps.is_none_or(|first| first == stamps)
+            && before
+                .iter()
+                .zip(&stamps)
+                .all(|((_, read), (_, stamp))| confirms(stamp.as_ref(), read.as_ref()));
+
+        let mut entries = vec![None; keys.len()];
+        for (number, answer) in before.into_iter().chain(at_the_moment) {
+            let Answer::Entry(entry) = answer? else { return None };
+            entries[number] = entry;
+        }
+        is_confirmed.then_some(entries)
+    }
+}
+
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
 async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that_moment() {
@@ -163,12 +168,12 @@ async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that
     net.behaviour(2, NodeBehaviour::Forwarding);
     net.world().home = Some(node(1));
     let client = net.client();
-    let view = client.known_view().await.unwrap();
+    let view = client.internal().known_view().await.unwrap();
     let [near, far] = [0, 1]
         .map(|id| (1..=255).map(|it| vec![it]).find(|it| view.partition_of(it).span.id().0 == id).unwrap());
     let keys = [&Key::from(near), &Key::from(far.clone())];
     for exists in [false, true] {
-        let entries = client.read_at_one_moment(&keys).await.unwrap();
+        let entries = client.internal().read_at_one_moment(&keys).await.unwrap();
         assert_eq!([entries[0].is_some(), entries[1].is_some()], [false, exists]);
         // Each request takes a millisecond, so this is applied between two requests to the far node.
         let change = async {
@@ -182,7 +187,7 @@ async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that
                 assert_eq!(deleted, Ok(true));
             }
         };
-        assert_eq!(tokio::join!(client.read_at_one_moment(&keys), change).0, None);
+        assert_eq!(tokio::join!(client.internal().read_at_one_moment(&keys), change).0, None);
         client.put(far.clone(), "old").await.unwrap();
     }
 }

@@ -70,7 +70,7 @@ impl ChangeFeeds {
                     return Ok(());
                 }
             }
-            begin = self.client.events_at(partition, None).await?.0;
+            begin = self.client.internal().events_at(partition, None).await?.0;
         }
     }
 }
@@ -78,7 +78,7 @@ impl ChangeFeeds {
 /// Passes on the names of a partition's changed keys, until it loses some or has no reader.
 async fn feed(client: Client, partition: PartitionRef, mut position: Position, readers: Arc<Readers>) {
     loop {
-        let answer = client.events_at(partition, Some(position)).await;
+        let answer = client.internal().events_at(partition, Some(position)).await;
         {
             let mut readers = lock(&readers);
             let own = readers.entry(partition).or_default();
@@ -154,7 +154,7 @@ impl FeedReader {
             return self.watch.feeds.join(self).await.map(|()| None);
         };
         let read = |name: Arc<[u8]>| async move {
-            match client.read(Query::Get { key: name.to_vec() }).await? {
+            match client.internal().read(Query::Get { key: name.to_vec() }).await? {
                 Answer::Entry(entry) => Ok((name.to_vec(), entry)),
                 _ => Err(unexpected()),
             }

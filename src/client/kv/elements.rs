@@ -2,27 +2,26 @@
 
 use rand::RngExt as _;
 
-use crate::handle::{Client, Error, failure};
+use crate::handle::{Client, Error, InternalClient, failure};
 use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 use roundtable_core::id::Version;
 use roundtable_core::sync::lock;
 use roundtable_state_machine::{Answer, Edited, Edits, Entry, Key, Operation, Query, Reply, Want, Watch};
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Reads a key of any database that may be read far more often than it is written.
-    #[doc(hidden)]
-    pub async fn get_hot(&self, key: &Key) -> Result<Option<Entry>, Error> {
-        if let Some(cache) = self.cache_for(&key.name) {
-            return self.get_through(cache, key, |key| Query::GetIn { key }).await;
+    pub async fn get_hot(self, key: &Key) -> Result<Option<Entry>, Error> {
+        if let Some(cache) = self.client.cache_for(&key.name) {
+            return self.client.get_through(cache, key, |key| Query::GetIn { key }).await;
         }
         let query = Query::GetIn { key: key.clone() };
         query.check()?;
-        Call::new(self, Action::read(query)).run().await?.entry()
+        Call::new(self.client, Action::read(query)).run().await?.entry()
     }
 
     /// Changes a collection, exactly once.
-    #[doc(hidden)]
-    pub async fn edit(&self, key: Key, edits: Edits) -> Result<Edited, Error> {
+    pub async fn edit(self, key: Key, edits: Edits) -> Result<Edited, Error> {
         match self.write(Operation::Edit { key, edits }).await? {
             Reply::Edited(edited) => Ok(edited),
             other => Err(failure(&other)),
@@ -30,9 +29,8 @@ impl Client {
     }
 
     /// Asks [`Query::Try`].
-    #[doc(hidden)]
     pub async fn try_edits(
-        &self,
+        self,
         key: Key,
         version: Option<Version>,
         before: Edits,
@@ -44,22 +42,20 @@ impl Client {
         }
     }
 
-    /// A queue position for [`Client::wait_for_elements`].
-    #[doc(hidden)]
-    pub fn queue_position_since(&self, unix_us: u64) -> (u64, u32) {
-        (unix_us, lock(&self.shared.router.rng).random())
+    /// A queue position for `InternalClient::wait_for_elements`.
+    pub fn queue_position_since(self, unix_us: u64) -> (u64, u32) {
+        (unix_us, lock(&self.client.shared.router.rng).random())
     }
 
     /// Waits for [`Watch::Elements`]. `false`: the deadline came first.
-    #[doc(hidden)]
     pub async fn wait_for_elements(
-        &self,
+        self,
         key: Key,
         want: Option<Want>,
         position: (u64, u32),
     ) -> Result<bool, Error> {
         let watch = Watch::Elements { key, want, place: position };
         watch.check()?;
-        Ok(!matches!(Wait::new(self, watch).run().await?, CallOutcome::Unchanged))
+        Ok(!matches!(Wait::new(self.client, watch).run().await?, CallOutcome::Unchanged))
     }
 }

@@ -16,7 +16,7 @@ use roundtable_state_machine::{Entry, Operation, Query, Reply, Watch};
 pub type Entries = BoxStream<'static, Result<(Vec<u8>, Entry), Error>>;
 
 /// # Keys
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Reads a key; `None` if it is absent.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl<R: Rpc> Client<R> {
 
     async fn put_for(&self, key: Vec<u8>, value: Vec<u8>, ttl: Option<Duration>) -> Result<Version, Error> {
         let ttl_ms = ttl.map(ttl_ms);
-        self.write(Operation::Put { key, value, ttl_ms }).await.and_then(version)
+        self.internal().write(Operation::Put { key, value, ttl_ms }).await.and_then(version)
     }
 
     /// Deletes a key. Returns whether it existed.
@@ -76,7 +76,7 @@ impl<R: Rpc> Client<R> {
     /// [`Error::outcome`] says whether the delete may have been applied.
     pub async fn delete<K>(&self, key: impl IntoBytes<K>) -> Result<bool, Error> {
         let key = bytes_of(key);
-        match self.write(Operation::Delete { key }).await? {
+        match self.internal().write(Operation::Delete { key }).await? {
             Reply::Deleted { existed } => Ok(existed),
             other => Err(failure(&other)),
         }
@@ -117,7 +117,7 @@ impl<R: Rpc> Client<R> {
         ttl: Option<Duration>,
     ) -> Result<Version, Error> {
         let operation = Operation::CompareAndSwap { key, expected, value, ttl_ms: ttl.map(ttl_ms) };
-        self.write(operation).await.and_then(version)
+        self.internal().write(operation).await.and_then(version)
     }
 
     /// Changes the value of a key if it is at the `expected` version. Keeps the key's time to live. Returns its new
@@ -132,7 +132,7 @@ impl<R: Rpc> Client<R> {
         value: impl IntoBytes<V>,
     ) -> Result<Version, Error> {
         let operation = Operation::CompareAndReplace { key: bytes_of(key), expected, value: bytes_of(value) };
-        self.write(operation).await.and_then(version)
+        self.internal().write(operation).await.and_then(version)
     }
 
     /// Deletes a key if it is at the `expected` version.
@@ -145,7 +145,7 @@ impl<R: Rpc> Client<R> {
         expected: Version,
     ) -> Result<(), Error> {
         let key = bytes_of(key);
-        match self.write(Operation::CompareAndDelete { key, expected }).await? {
+        match self.internal().write(Operation::CompareAndDelete { key, expected }).await? {
             Reply::Deleted { .. } => Ok(()),
             other => Err(failure(&other)),
         }
@@ -157,7 +157,7 @@ impl<R: Rpc> Client<R> {
     /// [`Error::NotAnInteger`] if the key holds something else; otherwise as [`Client::put`].
     pub async fn increment<K>(&self, key: impl IntoBytes<K>, by: i64) -> Result<i64, Error> {
         let key = bytes_of(key);
-        match self.write(Operation::Increment { key, by }).await? {
+        match self.internal().write(Operation::Increment { key, by }).await? {
             Reply::Incremented { value, .. } => Ok(value),
             other => Err(failure(&other)),
         }
@@ -170,7 +170,7 @@ impl<R: Rpc> Client<R> {
     pub async fn expire<K>(&self, key: impl IntoBytes<K>, ttl: Option<Duration>) -> Result<Version, Error> {
         let key = bytes_of(key);
         let ttl_ms = ttl.map(ttl_ms);
-        self.write(Operation::Expire { key, ttl_ms }).await.and_then(version)
+        self.internal().write(Operation::Expire { key, ttl_ms }).await.and_then(version)
     }
 
     /// Streams all keys that begin with `prefix` (empty: all), in byte order.
@@ -185,7 +185,7 @@ impl<R: Rpc> Client<R> {
     /// [`Client::scan`], but only the keys after `after`: continues a scan that has ended there.
     pub fn scan_after<P, A>(&self, prefix: impl IntoBytes<P>, after: impl IntoBytes<A>) -> Entries {
         listing::sorted(
-            self.erased(),
+            self.clone(),
             bytes_of(prefix),
             ListOptions { after: bytes_of(after), ..ListOptions::default() },
         )
@@ -202,9 +202,9 @@ impl<R: Rpc> Client<R> {
         seen: Option<Version>,
     ) -> Result<Option<Entry>, Error> {
         let key = bytes_of(key);
-        let begun = self.now();
+        let begun = self.internal().now();
         let first = self.wait_once(key.clone(), seen).await?;
-        let left = self.options.deadline.saturating_sub(self.now().since(begun));
+        let left = self.options.deadline.saturating_sub(self.internal().now().since(begun));
         match (first, seen) {
             // Deleted: any new version is a change.
             (None, Some(_)) if !left.is_zero() => self.with_deadline(left).wait_once(key, None).await,

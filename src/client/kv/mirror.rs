@@ -32,7 +32,7 @@ const KEY_BYTES: usize = 256;
 /// Memory of an element of a collection beside its bytes.
 const ELEMENT_BYTES: usize = 64;
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Keeps a local copy of all keys that begin with `prefix`. [`Values::mirror`] does so for values of your type.
     ///
     /// It needs a quorum to begin, and can [wait](MirrorBuilder::wait) for one. Without a quorum, `client.stale().mirror(..)`
@@ -95,7 +95,7 @@ impl<T: 'static> MirrorBuilder<T> {
 impl<T: Send + Sync + 'static> MirrorBuilder<T> {
     /// Fills the copy, and keeps it up to date. Returns why that has become impossible.
     async fn follow(&self, copy: &watch::Sender<LocalCopy<T>>) -> Result<Infallible, KeyErrorKind> {
-        let client = self.values.client.of_all_kinds();
+        let client = self.values.client.internal().of_all_kinds();
         let is_outage = |why: &_| matches!(why, KeyErrorKind::Store(error) if Watcher::survives(error));
         let begin = |client| boxed(self.begin(client));
         let (watcher, first) = client.through_outages(client.end_of(self.wait), is_outage, begin).await?;
@@ -143,7 +143,7 @@ impl<T: Send + Sync + 'static> MirrorBuilder<T> {
     /// Begins with a stale scan. The watcher knows its keys, so it tells later which of them have changed or are gone.
     async fn scan(&self, client: Client) -> Result<(Watcher, LocalCopy<T>), KeyErrorKind> {
         // The view comes first: versions compare only within a swarm, and the watcher notices if this one is replaced.
-        let view = client.known_view().await?;
+        let view = client.internal().known_view().await?;
         let mut copy = LocalCopy::new(&self.prefix);
         let mut known = Known::new();
         let mut entries = client.scan(&self.prefix);

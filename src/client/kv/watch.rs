@@ -23,7 +23,7 @@ use super::any_kind::AnyChange;
 use super::change_feed::{ChangeFeeds, FeedReader, SharedWatch};
 use super::listing::{ListBudget, Lister, Page, Rest, Room};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
@@ -61,7 +61,7 @@ pub enum KeyChange {
 pub type Changes = BoxStream<'static, Result<KeyChange, Error>>;
 
 /// # Watches
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Streams all keys that begin with `prefix` (empty: all), then [`KeyChange::Listed`], then each change.
     ///
     /// Changes in quick succession may appear as one. Changes of one key are in order, those of different keys need not
@@ -70,12 +70,12 @@ impl<R: Rpc> Client<R> {
     /// The watch survives a failover. After an outage longer than the client's deadline, it ends with an error: begin
     /// again and compare, or use a [mirror](Client::mirror). Cancelling a wait for the next change loses none.
     pub fn watch<P>(&self, prefix: impl IntoBytes<P>) -> Changes {
-        Watcher::new(self.erased(), bytes_of(prefix), false).into_changes()
+        Watcher::new(self.clone(), bytes_of(prefix), false).into_changes()
     }
 
     /// [`Client::watch`] for one key.
     pub fn watch_key<K>(&self, key: impl IntoBytes<K>) -> Changes {
-        Watcher::new(self.erased(), bytes_of(key), true).into_changes()
+        Watcher::new(self.clone(), bytes_of(key), true).into_changes()
     }
 }
 
@@ -95,16 +95,18 @@ impl Client {
             }
         }
     }
+}
 
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
     /// continue. A new position without events means that the leader doesn't know what happened before it.
-    #[doc(hidden)]
     pub async fn events_at(
-        &self,
+        self,
         partition: PartitionRef,
         after: Option<Position>,
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
-        match Wait::at(self, partition, Watch::AllEvents { after }).run().await? {
+        match Wait::at(self.client, partition, Watch::AllEvents { after }).run().await? {
             CallOutcome::Unchanged => Ok((after, Vec::new())),
             CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
             _ => Err(unexpected()),
@@ -235,7 +237,7 @@ impl Watcher {
                 Query::Get { key: self.prefix.clone() }.check()?;
             }
             Watch::Prefix { prefix: self.prefix.clone(), after: None }.check()?;
-            let view = self.client.known_view().await?;
+            let view = self.client.internal().known_view().await?;
             let known = mem::take(&mut self.inherited);
             self.begin(view.partitions(), known);
         }
@@ -288,7 +290,7 @@ impl Watcher {
 
     /// Sends the next request to a partition.
     fn ask(&mut self, partition: PartitionRef, part: PartitionWatch) {
-        let client = self.client.of_all_kinds();
+        let client = self.client.internal().of_all_kinds();
         let prefix = self.prefix.clone();
         let is_key = self.is_key;
         let after = part.position;

@@ -7,7 +7,7 @@ use futures::Stream;
 
 use super::{Lock, LockTerms};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, ttl_ms, version};
+use crate::handle::{Client, Error, InternalClient, ttl_ms, version};
 use crate::routing::call::unexpected;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_net::Rpc;
@@ -15,12 +15,12 @@ use roundtable_net::future::boxed;
 use roundtable_state_machine::{Answer, LockMode, LockView, MAX_LISTED, Operation, Query, Reply};
 
 /// # Locks, elections and registered keys
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The lock of this name. Locks and keys have separate namespaces: a lock may have the name of a key.
     ///
     /// ```
     /// # use roundtable_client::LockError;
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # async fn example(client: roundtable_client::Client)
     /// # -> Result<(), LockError> {
     /// use std::time::Duration;
     ///
@@ -31,7 +31,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn lock<N>(&self, name: impl IntoBytes<N>) -> Lock<R> {
+    pub fn lock<N>(&self, name: impl IntoBytes<N>) -> Lock {
         let terms = LockTerms::new(bytes_of(name), LockMode::Exclusive);
         Lock { client: self.clone(), terms, reentrant: false, current: Arc::default() }
     }
@@ -76,7 +76,7 @@ impl<R: Rpc> Client<R> {
         token: FencingToken,
     ) -> Result<Version, Error> {
         let operation = Operation::PutFenced { key, value, ttl_ms: ttl.map(ttl_ms), token };
-        self.write(operation).await.and_then(version)
+        self.internal().write(operation).await.and_then(version)
     }
 
     /// [`Client::delete`], refused like [`Client::put_fenced`]. The token is remembered after the key is gone.
@@ -84,7 +84,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// As [`Client::put_fenced`].
     pub async fn delete_fenced<K>(&self, key: impl IntoBytes<K>, token: FencingToken) -> Result<bool, Error> {
-        match self.write(Operation::DeleteFenced { key: bytes_of(key), token }).await? {
+        match self.internal().write(Operation::DeleteFenced { key: bytes_of(key), token }).await? {
             Reply::Deleted { existed } => Ok(existed),
             other => Err(crate::handle::failure(&other)),
         }
@@ -96,32 +96,34 @@ impl<R: Rpc> Client<R> {
     /// If no answer came before the deadline.
     pub async fn lock_state<N>(&self, name: impl IntoBytes<N>) -> Result<Option<LockView>, Error> {
         let query = Query::Lock { name: bytes_of(name) };
-        match self.read(query).await? {
+        match self.internal().read(query).await? {
             Answer::Lock(view) => Ok(view),
             _ => Err(unexpected()),
         }
     }
 
-    /// As [`Client::lock_state`], but waits through outages, as a request for the lock does.
-    ///
-    /// # Errors
-    /// If the client may not read the lock, or has ended.
-    #[doc(hidden)]
-    pub async fn lock_state_through_outages(&self, name: &[u8]) -> Result<Option<LockView>, Error> {
-        let client = self.erased();
-        let read = |client: Client| boxed(async move { client.lock_state(name).await });
-        client.through_outages(client.end_of(Duration::MAX), Error::is_outage, read).await
-    }
-
     /// Streams all held locks, partition by partition, in byte order of their names within each. This is not a
     /// snapshot. The stream ends after its first error.
     pub fn locks(&self) -> impl Stream<Item = Result<(Vec<u8>, LockView), Error>> + Send + 'static {
-        self.erased().list_named(
+        self.clone().list_named(
             |after| Query::Locks { after, limit: MAX_LISTED },
             |answer| match answer {
                 Answer::Locks { locks, more } => Some((locks, more)),
                 _ => None,
             },
         )
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// As [`Client::lock_state`], but waits through outages, as a request for the lock does.
+    ///
+    /// # Errors
+    /// If the client may not read the lock, or has ended.
+    pub async fn lock_state_through_outages(self, name: &[u8]) -> Result<Option<LockView>, Error> {
+        let client = self.client.clone();
+        let read = |client: Client| boxed(async move { client.lock_state(name).await });
+        client.through_outages(client.end_of(Duration::MAX), Error::is_outage, read).await
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 
 use super::{DEFAULT_LEASE, short_ms};
-use crate::handle::{Client, Error, ttl_ms};
+use crate::handle::{Client, Error, InternalClient, ttl_ms};
 use crate::routing::call::{Wait, unexpected};
 use roundtable_core::id::{FencingToken, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
@@ -67,39 +67,26 @@ impl Drop for Unanswered<'_> {
 }
 
 impl Client {
-    /// Takes a lock. `None`: it was taken until the wait was over. A repeated request takes it once, and
-    /// renews its lease.
-    #[doc(hidden)]
-    pub async fn claim(&self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {
-        let release = Operation::Release { name: terms.name.clone(), claim: terms.claim };
-        let mut unanswered = Unanswered { client: self, release: terms.is_own.then_some(release) };
-        let answer = self.claimed(&terms).await;
-        if answer.is_ok() {
-            unanswered.release = None;
-        }
-        answer
-    }
-
     async fn claimed(&self, terms: &ClaimTerms) -> Result<Option<FencingToken>, Error> {
-        let until = self.now() + terms.wait;
+        let until = self.internal().now() + terms.wait;
         loop {
             let ClaimTerms { name, claim, mode, lease, note, .. } = terms.clone();
-            let mut sent = self.now();
-            let wait = until.since(self.now());
+            let mut sent = self.internal().now();
+            let wait = until.since(self.internal().now());
             let lease_ms = ttl_ms(lease);
             let place_ms = short_ms(QUEUE_LEASE);
             let wait_ms = Some(short_ms(wait));
             let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
-            let reply = self.write(contend).await?;
+            let reply = self.internal().write(contend).await?;
             match reply {
                 // The answer to an earlier attempt can be old.
                 Reply::Granted { .. } | Reply::AlreadyHeld { .. }
-                    if self.now().since(sent) > lease / RENEW_SHARE =>
+                    if self.internal().now().since(sent) > lease / RENEW_SHARE =>
                 {
-                    return self.renew_claim(&terms.name, claim).await;
+                    return self.internal().renew_claim(&terms.name, claim).await;
                 }
                 Reply::Granted { token } | Reply::AlreadyHeld { token } => return Ok(Some(token)),
-                Reply::NotAcquired { .. } if self.now() < until => continue,
+                Reply::NotAcquired { .. } if self.internal().now() < until => continue,
                 Reply::NotAcquired { .. } => return Ok(None),
                 Reply::TooManyLocks => return Err(Error::Overloaded),
                 Reply::Conflict { .. } => {
@@ -113,10 +100,10 @@ impl Client {
             // After a recovery or a restore, a long lease gets no position in the queue until it has been waited out.
             let may_be_deferred = reply == Reply::Queued { ahead: 0 } && lease > DEFAULT_LEASE;
             // The wait counts from the answer, so that it ends at the partition first, and no grant comes after it.
-            let token = self.wait_in_queue(terms, self.now() + wait, &mut sent).await?;
+            let token = self.wait_in_queue(terms, self.internal().now() + wait, &mut sent).await?;
             // A claim that is gone before its lease could end was released by its owner, and must not come back.
-            let may_have_lapsed = self.now().since(sent) >= lease.min(QUEUE_LEASE);
-            if token.is_some() || self.now() >= until || !(may_have_lapsed || may_be_deferred) {
+            let may_have_lapsed = self.internal().now().since(sent) >= lease.min(QUEUE_LEASE);
+            if token.is_some() || self.internal().now() >= until || !(may_have_lapsed || may_be_deferred) {
                 return Ok(token);
             }
         }
@@ -133,13 +120,13 @@ impl Client {
         let name = &terms.name;
         let claim = terms.claim;
         loop {
-            let slice = until.since(self.now()).min(terms.lease.min(QUEUE_LEASE) / RENEW_SHARE);
+            let slice = until.since(self.internal().now()).min(terms.lease.min(QUEUE_LEASE) / RENEW_SHARE);
             self.await_change(Watch::Claim { name: name.clone(), claim }, slice).await;
-            let sent = self.now();
+            let sent = self.internal().now();
             match self.renewed(name, claim).await? {
                 Some(None) if sent < until => *renewed = sent,
                 Some(None) if terms.is_own || planted(Mutation::EndedWaitReleases) => {
-                    return self.release_claim(name.clone(), claim).await.map(|_| None);
+                    return self.internal().release_claim(name.clone(), claim).await.map(|_| None);
                 }
                 state => return Ok(state.flatten()),
             }
@@ -151,26 +138,39 @@ impl Client {
         drop(Wait::new(&self.with_deadline(limit), watch).run().await);
     }
 
-    /// Renews the lease of a lock to its full length. `None`: it is no longer held.
-    #[doc(hidden)]
-    pub async fn renew_claim(&self, name: &[u8], claim: Claim) -> Result<Option<FencingToken>, Error> {
-        self.renewed(name, claim).await.map(Option::flatten)
-    }
-
     /// Renews a claim, and returns its token. `None`: the claim is gone. `Some(None)`: it still waits.
     async fn renewed(&self, name: &[u8], claim: Claim) -> Result<Option<Option<FencingToken>>, Error> {
         let name = name.to_vec();
         let session = claim.session;
         let numbers = vec![claim.number];
-        match self.write(Operation::Renew { name, session, numbers }).await? {
+        match self.internal().write(Operation::Renew { name, session, numbers }).await? {
             Reply::Renewed { alive } => Ok(alive.first().map(|(_, token)| *token)),
             _ => Err(unexpected()),
         }
     }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// Takes a lock. `None`: it was taken until the wait was over. A repeated request takes it once, and
+    /// renews its lease.
+    pub async fn claim(self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {
+        let release = Operation::Release { name: terms.name.clone(), claim: terms.claim };
+        let mut unanswered = Unanswered { client: self.client, release: terms.is_own.then_some(release) };
+        let answer = self.client.claimed(&terms).await;
+        if answer.is_ok() {
+            unanswered.release = None;
+        }
+        answer
+    }
+
+    /// Renews the lease of a lock to its full length. `None`: it is no longer held.
+    pub async fn renew_claim(self, name: &[u8], claim: Claim) -> Result<Option<FencingToken>, Error> {
+        self.client.renewed(name, claim).await.map(Option::flatten)
+    }
 
     /// Releases a lock, or leaves its queue. Returns whether it was held.
-    #[doc(hidden)]
-    pub async fn release_claim(&self, name: Vec<u8>, claim: Claim) -> Result<bool, Error> {
+    pub async fn release_claim(self, name: Vec<u8>, claim: Claim) -> Result<bool, Error> {
         match self.write(Operation::Release { name, claim }).await? {
             Reply::Released { held } => Ok(held),
             Reply::NotHeld => Ok(false),

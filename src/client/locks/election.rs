@@ -7,14 +7,15 @@ use futures::future::BoxFuture;
 use futures::{Stream, TryStreamExt as _, stream};
 
 use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
+use crate::handle::InternalClient;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_net::Rpc;
 use roundtable_state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
 
 /// An election, created by [`Client::election`], which has an example.
-pub struct Election<R: Rpc = AnyRpc> {
-    client: Client<R>,
+pub struct Election {
+    client: Client,
     terms: LockTerms,
 }
 
@@ -27,7 +28,7 @@ pub struct Leader {
     pub token: FencingToken,
 }
 
-impl<R: Rpc> Election<R> {
+impl Election {
     /// As [`Lock::lease`](super::Lock::lease): after the leader crashes, there is no leader for this long.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
@@ -52,9 +53,9 @@ impl<R: Rpc> Election<R> {
     pub fn campaign<P>(
         &self,
         proclaims: impl IntoBytes<P>,
-    ) -> BoxFuture<'static, Result<Leadership<R>, LockError>> {
+    ) -> BoxFuture<'static, Result<Leadership, LockError>> {
         let terms = LockTerms { note: bytes_of(proclaims), ..self.terms.clone() };
-        let guard = take_another(self.client.erased(), terms, true);
+        let guard = take_another(self.client.clone(), terms, true);
         Box::pin(async { Ok(Leadership { guard: guard.await? }) })
     }
 
@@ -62,8 +63,8 @@ impl<R: Rpc> Election<R> {
     ///
     /// # Errors
     /// If no answer came before the deadline.
-    pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, Error>> + Send + use<R> {
-        let client = self.client.erased();
+    pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, Error>> + Send + use<> {
+        let client = self.client.clone();
         let name = self.terms.name.clone();
         async move { client.lock_state(name).await.map(leader) }
     }
@@ -72,22 +73,22 @@ impl<R: Rpc> Election<R> {
     /// survives a failover, and ends with an error after an outage longer than the client's deadline. Waiting for its
     /// next item is cancel safe.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        self.client.erased().watch_lock(self.terms.name.clone()).map_ok(leader)
+        self.client.clone().internal().watch_lock(self.terms.name.clone()).map_ok(leader)
     }
 }
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Streams a lock, now and after each change of its holders or their notes; `None`: it is free.
-    #[doc(hidden)]
     pub fn watch_lock(
-        &self,
+        self,
         name: Vec<u8>,
     ) -> impl Stream<Item = Result<Option<LockView>, Error>> + Send + use<> {
         stream::try_unfold(
-            (self.with_full_quorum_wait(), name, SeenVersion::Nothing),
+            (self.client.with_full_quorum_wait(), name, SeenVersion::Nothing),
             |(client, name, seen)| async move {
                 let answer = match seen {
-                    SeenVersion::Nothing => client.read(Query::Lock { name: name.clone() }).await,
+                    SeenVersion::Nothing => client.internal().read(Query::Lock { name: name.clone() }).await,
                     SeenVersion::Version(seen) => {
                         client.wait_until(&Watch::Lock { name: name.clone(), seen }).await
                     }
@@ -110,18 +111,18 @@ fn leader(view: Option<LockView>) -> Option<Leader> {
     Some(Leader { proclaims: holder.note, token: holder.token? })
 }
 
-impl<R: Rpc> fmt::Debug for Election<R> {
+impl fmt::Debug for Election {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Election").field("terms", &self.terms).finish_non_exhaustive()
     }
 }
 
-impl<R: Rpc> LockGuard<R> {
+impl LockGuard {
     /// Changes the note that others see.
     pub(crate) async fn set_note(&self, note: Vec<u8>) -> Result<(), LockError> {
         let session = &self.session;
         let operation = Operation::SetNote { name: session.name.clone(), claim: session.claim, note };
-        match session.client.write(operation).await? {
+        match session.client.internal().write(operation).await? {
             Reply::Granted { .. } => Ok(()),
             Reply::NotHeld => Err(LockError::Lost),
             _ => Err(unexpected().into()),
@@ -131,11 +132,11 @@ impl<R: Rpc> LockGuard<R> {
 
 /// The leadership of an election. Dropping it resigns in the background.
 #[must_use = "dropping it resigns"]
-pub struct Leadership<R: Rpc = AnyRpc> {
-    guard: LockGuard<R>,
+pub struct Leadership {
+    guard: LockGuard,
 }
 
-impl<R: Rpc> Leadership<R> {
+impl Leadership {
     /// Writes that commit only while this candidate leads.
     pub fn held(&self) -> Held {
         self.guard.held()
@@ -173,17 +174,17 @@ impl<R: Rpc> Leadership<R> {
     }
 }
 
-impl<R: Rpc> fmt::Debug for Leadership<R> {
+impl fmt::Debug for Leadership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Leadership").field("guard", &self.guard).finish()
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The election of this name. Its leader is the holder of the lock of the same name.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # async fn example(client: roundtable_client::Client)
     /// # -> Result<(), roundtable_client::LockError> {
     /// let election = client.election("scheduler");
     /// let leadership = election.campaign("node-7 at 10.0.0.7:80").await?;
@@ -198,7 +199,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn election<N>(&self, name: impl IntoBytes<N>) -> Election<R> {
+    pub fn election<N>(&self, name: impl IntoBytes<N>) -> Election {
         Election { client: self.clone(), terms: LockTerms::new(bytes_of(name), LockMode::Exclusive) }
     }
 }

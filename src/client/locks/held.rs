@@ -39,16 +39,16 @@ pub struct Held {
     grant: Arc<LockGrant>,
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Writes for the holder of the lock `name` that has this token. That may be another process, such as the
     /// `roundtable lock` that has started this one.
     pub fn holding<N>(&self, name: impl IntoBytes<N>, token: FencingToken) -> Held {
-        let client = self.erased().with(|options| options.consistency = Consistency::Linearizable);
+        let client = self.clone().with(|options| options.consistency = Consistency::Linearizable);
         Held { client, grant: Arc::new(LockGrant { name: bytes_of(name), token }) }
     }
 }
 
-impl<R: Rpc> LockGuard<R> {
+impl LockGuard {
     /// Writes that commit only while this guard holds the lock.
     pub fn held(&self) -> Held {
         let client = self.session.client.with(|options| options.granted_by = *lock(&self.session.granted_by));
@@ -131,7 +131,7 @@ impl Held {
 
     /// Changes one key, and returns the change's result.
     async fn change(&self, key: Vec<u8>, change: Change) -> Result<Option<i64>, Error> {
-        let view = self.client.known_view().await?;
+        let view = self.client.internal().known_view().await?;
         let LockGrant { name, token } = &*self.grant;
         let partition = view.partition_of(name);
         // A shortcut past the engine of transactions, for the cost of a put.
@@ -139,7 +139,7 @@ impl Held {
             let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
             let mut part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
             part.add_fence(*token);
-            match self.client.write_within(partition, Operation::Transact { part }).await {
+            match self.client.internal().write_within(partition, Operation::Transact { part }).await {
                 Ok(Reply::Transaction(Transacted::Committed { mut results })) => return Ok(results.pop()),
                 // Nothing changed. The engine finds another way, or names the reason.
                 Ok(_) | Err(Error::Split) => {}

@@ -12,7 +12,6 @@
 //! The task ends with the last clone of the client. If its runtime ends first, all claims are lost at once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -181,7 +180,7 @@ impl Keeper {
         drop(claims);
         if is_first {
             let renewer = Renewer(Arc::downgrade(&session.client.shared));
-            session.client.spawn(renew(renewer, Arc::clone(&self.news)));
+            session.client.internal().spawn(renew(renewer, Arc::clone(&self.news)));
         }
         if is_news {
             self.news.notify_one();
@@ -446,19 +445,19 @@ async fn renew_batch(
 ) -> ClaimPartition {
     let options =
         CallOptions { deadline: (batch.lease / RENEW_SHARE).max(MIN_DEADLINE), ..CallOptions::DEFAULT };
-    let client: Client = Client { shared, options, rpc: PhantomData };
+    let client: Client = Client { shared, options };
     let operation = Operation::Renew {
         name: batch.name.clone(),
         session: client.shared.session.of_claims(),
         numbers: batch.numbers.clone(),
     };
-    let attempt_timeout = (client.deadline() / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
-    let sent = client.now();
+    let attempt_timeout = (client.internal().deadline() / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
+    let sent = client.internal().now();
     let mut call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
     if let Some(partition) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {
         call = call.within(partition);
     }
     let answer = call.run().await.and_then(CallOutcome::reply);
-    client.shared.keeper.renewed(&batch, sent, answer, client.now());
+    client.shared.keeper.renewed(&batch, sent, answer, client.internal().now());
     batch.partition
 }

@@ -24,7 +24,6 @@ mod semaphore;
 mod tests;
 
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -39,7 +38,7 @@ pub use semaphore::{RwLock, Semaphore};
 
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::outage::OutageNotice;
-use crate::handle::{Client, Error, Outcome, Via, ttl_ms};
+use crate::handle::{Client, Error, Outcome, ttl_ms};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 pub(super) use keeper::Keeper;
@@ -90,15 +89,15 @@ impl LockTerms {
 ///
 /// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process. So
 /// give each task its own, rather than sharing one as you would a `Mutex`.
-pub struct Lock<R: Rpc = AnyRpc> {
-    client: Client<R>,
+pub struct Lock {
+    client: Client,
     terms: LockTerms,
     reentrant: bool,
     /// The session that holds the lock or waits for it.
     current: Arc<Mutex<Weak<LockSession>>>,
 }
 
-impl<R: Rpc> Lock<R> {
+impl Lock {
     /// Sets how long the lock stays taken after its holder falls silent. The client renews the lease after a third of
     /// it. A shorter lease frees the lock sooner after a crash; a longer one survives longer pauses of the holder or the
     /// network. A silent waiter keeps its queue position for as long, but at most for 10 s.
@@ -142,7 +141,7 @@ impl<R: Rpc> Lock<R> {
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     /// [`LockError::Reentrant`] if this `Lock` is already held.
-    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
         self.take(true)
     }
 
@@ -150,12 +149,12 @@ impl<R: Rpc> Lock<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if the lock is taken; otherwise as [`Lock::acquire`].
-    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
         self.take(false)
     }
 
-    fn take(&self, wait: bool) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
-        let client = self.client.erased();
+    fn take(&self, wait: bool) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
+        let client = self.client.clone();
         let terms = self.terms.clone();
         let reentrant = self.reentrant;
         let current = Arc::clone(&self.current);
@@ -178,7 +177,7 @@ impl<R: Rpc> Lock<R> {
     }
 }
 
-impl<R: Rpc> fmt::Debug for Lock<R> {
+impl fmt::Debug for Lock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lock").field("terms", &self.terms).finish_non_exhaustive()
     }
@@ -192,11 +191,7 @@ enum Begun {
 }
 
 /// Takes a lock on these terms; each call is a separate holder.
-async fn take_another<R: Rpc>(
-    client: Client,
-    terms: LockTerms,
-    wait: bool,
-) -> Result<LockGuard<R>, LockError> {
+async fn take_another(client: Client, terms: LockTerms, wait: bool) -> Result<LockGuard, LockError> {
     let begin = || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), &terms))));
     take(&client, &terms, wait, &begin).await.map(LockGuard::new)
 }
@@ -212,8 +207,8 @@ async fn take(
         return request(client, terms, wait, begin).await;
     };
     let end = terms.wait.filter(|_| wait).and_then(|wait| client.end_of(wait));
-    let deadline = client.now() + client.ending_at(end).deadline();
-    let left = || deadline.since(client.now());
+    let deadline = client.internal().now() + client.ending_at(end).internal().deadline();
+    let left = || deadline.since(client.internal().now());
     let answer = request(client, terms, wait, begin).await;
     // The request may have overtaken the release of a dropped guard.
     if matches!(answer, Err(LockError::NotAcquired { .. }))
@@ -233,7 +228,7 @@ async fn request(
     begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
 ) -> Result<Arc<LockSession>, LockError> {
     let end = client.end_of(if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO });
-    let until = end.unwrap_or_else(|| client.now());
+    let until = end.unwrap_or_else(|| client.internal().now());
     let mut was_delayed = false;
     loop {
         let session = match begin()? {
@@ -265,7 +260,7 @@ async fn request(
         }
         client.check_open()?;
         // The position was lost during the wait, or the answer came too late to be of use: try again.
-        if client.now() >= until {
+        if client.internal().now() >= until {
             return Err(if standing == Standing::Delayed {
                 LockError::NotAcquired { ahead: 0 }
             } else {
@@ -348,7 +343,7 @@ impl LockSession {
     /// Whether the claim holds the lock or waits for it, as far as is known.
     fn is_alive(&self) -> bool {
         let trust = *self.trust.borrow();
-        trust.is_alive(self.client.now())
+        trust.is_alive(self.client.internal().now())
     }
 
     fn token(&self) -> Option<FencingToken> {
@@ -396,7 +391,7 @@ impl LockSession {
             note: terms.note.clone(),
         };
         operation.check().map_err(Error::from)?;
-        let sent = self.client.now();
+        let sent = self.client.internal().now();
         let write = std::pin::pin!(async {
             if let Some(reply) = self.ask_with_queue_lease(&client, terms, wait).await {
                 return reply;
@@ -409,11 +404,11 @@ impl LockSession {
         let keeper = &self.client.shared.keeper;
         match reply {
             Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
-                let trusted = keeper.keep(self, sent, Some(token), self.client.now());
+                let trusted = keeper.keep(self, sent, Some(token), self.client.internal().now());
                 Ok(if trusted { Standing::Granted } else { Standing::GrantedLate })
             }
             Ok(Reply::Queued { ahead }) => {
-                keeper.keep(self, sent, None, self.client.now());
+                keeper.keep(self, sent, None, self.client.internal().now());
                 Ok(if ahead == 0 { Standing::Delayed } else { Standing::Queued { ahead } })
             }
             Ok(Reply::NotAcquired { ahead }) => {
@@ -444,7 +439,7 @@ impl LockSession {
         let lease_ms = ttl_ms(self.lease);
         let place_ms = short_ms(MAX_QUEUE_LEASE);
         let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
-        Some(Box::pin(client.write(contend)).await)
+        Some(Box::pin(client.internal().write(contend)).await)
     }
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.
@@ -452,7 +447,7 @@ impl LockSession {
         let mut trust = self.trust.clone();
         let mut notice = OutageNotice::default();
         loop {
-            let remaining = until.since(self.client.now());
+            let remaining = until.since(self.client.internal().now());
             if remaining.is_zero() {
                 return ClaimState::Waiting { ahead: 0 };
             }
@@ -469,7 +464,11 @@ impl LockSession {
             };
             match told {
                 Ok(CallOutcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
-                    if self.client.shared.keeper.granted(self.claim.number, token, self.client.now()) {
+                    if self.client.shared.keeper.granted(
+                        self.claim.number,
+                        token,
+                        self.client.internal().now(),
+                    ) {
                         return state;
                     }
                     // The client was out of touch for too long, or has only the lease of its queue position. A renewal
@@ -502,7 +501,7 @@ impl LockSession {
         shared.keeper.forget(number);
         if clean_up.is_some() {
             // The end of the runtime may have marked the claim as lost, while its lease goes on.
-            let has_lease = self.is_alive() || self.client.now() < self.trust.borrow().until;
+            let has_lease = self.is_alive() || self.client.internal().now() < self.trust.borrow().until;
             self.client.release_later(self.ending(), has_lease.then_some(number));
         }
     }
@@ -522,7 +521,7 @@ impl LockSession {
             return Err(LockError::Lost);
         }
         self.client.shared.keeper.forget(self.claim.number);
-        let reply = client.write(self.ending()).await?;
+        let reply = client.internal().write(self.ending()).await?;
         *lock(&self.over) = true;
         match reply {
             Reply::Released { held: true } => Ok(()),
@@ -553,14 +552,13 @@ impl Drop for LockSession {
 /// A held lock. Dropping it releases the lock in the background, on a best-effort basis; [`LockGuard::release`] reports
 /// the result.
 #[must_use = "dropping it releases the lock"]
-pub struct LockGuard<R: Rpc = AnyRpc> {
+pub struct LockGuard {
     session: Arc<LockSession>,
-    rpc: Via<R>,
 }
 
-impl<R: Rpc> LockGuard<R> {
+impl LockGuard {
     fn new(session: Arc<LockSession>) -> Self {
-        Self { session, rpc: PhantomData }
+        Self { session }
     }
 
     /// The fencing token of this grant: higher than that of every earlier grant of the lock.
@@ -588,14 +586,14 @@ impl<R: Rpc> LockGuard<R> {
     /// How long the lock remains held without another renewal.
     pub fn remaining(&self) -> Duration {
         let trust = *self.session.trust.borrow();
-        if trust.lost { Duration::ZERO } else { trust.until.since(self.session.client.now()) }
+        if trust.lost { Duration::ZERO } else { trust.until.since(self.session.client.internal().now()) }
     }
 
     /// Waits until the lock is lost: renewals were not acknowledged for most of a lease, the machine slept or the
     /// process was paused for that long, or the partition reports that the lease is over. Resolves before another
     /// client can hold the lock, if this process runs at that time; otherwise as soon as it runs. Also resolves after a
     /// release, and when the client ends. The future does not keep the lock, and is cancel safe.
-    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<R> {
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         self.session.lost()
     }
 
@@ -612,7 +610,7 @@ impl<R: Rpc> LockGuard<R> {
     }
 }
 
-impl<R: Rpc> fmt::Debug for LockGuard<R> {
+impl fmt::Debug for LockGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LockGuard")
             .field("name", &String::from_utf8_lossy(self.name()))

@@ -21,7 +21,7 @@ use roundtable_state_machine::{MAX_CLAIMS, Operation, RegisterIf, Reply, Watch};
 /// Pause before a lost key is registered again after a failure.
 const RESTORE_PAUSE: Duration = Duration::from_millis(250);
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Sets a key that lives as long as the returned guard. If the process dies, the key goes after its lease.
     ///
     /// It replaces whatever the key holds, so a restarted process needn't wait for its earlier lease. Watchers see the key
@@ -42,7 +42,7 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn register(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> RegistrationBuilder {
-        RegistrationBuilder::new(self.erased(), key.as_ref(), Ok(value.as_ref().to_vec()))
+        RegistrationBuilder::new(self.clone(), key.as_ref(), Ok(value.as_ref().to_vec()))
     }
 }
 
@@ -188,7 +188,7 @@ impl Registration {
                 Ok(()) => return Ok(()),
                 Err(Error::Conflict { version }) => {
                     let change = Watch::Key { key: self.key().to_vec(), seen: version };
-                    self.key.session.client.of_all_kinds().wait_until(&change).await
+                    self.key.session.client.internal().of_all_kinds().wait_until(&change).await
                 }
                 Err(error) => Err(error),
             };
@@ -209,7 +209,7 @@ impl Registration {
         // An attempt at healing must not come after the delete.
         let _no_write = self.key.value.lock().await;
         let session = &self.key.session;
-        session.client.write(session.ending()).await.map_err(|error| self.key.failed(error))?;
+        session.client.internal().write(session.ending()).await.map_err(|error| self.key.failed(error))?;
         *lock(&session.over) = true;
         Ok(())
     }
@@ -237,8 +237,8 @@ impl RegisteredKey {
         let lease_ms = ttl_ms(session.lease);
         let operation = Operation::Register { key, value: value.clone(), claim: *claim, lease_ms, when };
         operation.check()?;
-        let sent = client.now();
-        let reply = session.claiming(boxed(client.write(operation))).await?;
+        let sent = client.internal().now();
+        let reply = session.claiming(boxed(client.internal().write(operation))).await?;
         match reply {
             Reply::TooManyLocks => {
                 return Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")));
@@ -246,11 +246,11 @@ impl RegisteredKey {
             Reply::Conflict { version: Some(_) } => self.stop_healing(),
             _ => {}
         }
-        let version =
-            version(reply).inspect_err(|_| client.shared.keeper.lose(claim.number, client.now()))?;
+        let version = version(reply)
+            .inspect_err(|_| client.shared.keeper.lose(claim.number, client.internal().now()))?;
         self.version.store(version.0, Ordering::Relaxed);
         *last = value;
-        client.shared.keeper.keep(session, sent, Some(FencingToken::default()), client.now());
+        client.shared.keeper.keep(session, sent, Some(FencingToken::default()), client.internal().now());
         Ok(())
     }
 
@@ -260,7 +260,7 @@ impl RegisteredKey {
 
     fn needs_healing(&self) -> bool {
         self.heals.load(Ordering::Relaxed)
-            && self.session.trust.borrow().has_lapsed(self.session.client.now())
+            && self.session.trust.borrow().has_lapsed(self.session.client.internal().now())
     }
 
     /// Registers the key again whenever it has lapsed, until it is lost otherwise or the application takes over.

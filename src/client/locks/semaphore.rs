@@ -9,12 +9,12 @@ use roundtable_net::Rpc;
 use roundtable_state_machine::LockMode;
 
 /// A limited number of permits in the whole swarm, created by [`Client::semaphore`], which has an example.
-pub struct Semaphore<R: Rpc = AnyRpc> {
-    client: Client<R>,
+pub struct Semaphore {
+    client: Client,
     terms: LockTerms,
 }
 
-impl<R: Rpc> Semaphore<R> {
+impl Semaphore {
     /// As [`Lock::lease`](super::Lock::lease), for each permit.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
@@ -43,20 +43,20 @@ impl<R: Rpc> Semaphore<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
-        take_another(self.client.erased(), self.terms.clone(), true)
+    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
+        take_another(self.client.clone(), self.terms.clone(), true)
     }
 
     /// Takes a permit if one is free.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if no permit is free.
-    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
-        take_another(self.client.erased(), self.terms.clone(), false)
+    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
+        take_another(self.client.clone(), self.terms.clone(), false)
     }
 }
 
-impl<R: Rpc> fmt::Debug for Semaphore<R> {
+impl fmt::Debug for Semaphore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Semaphore").field("terms", &self.terms).finish_non_exhaustive()
     }
@@ -65,12 +65,12 @@ impl<R: Rpc> fmt::Debug for Semaphore<R> {
 /// Many readers or one writer in the whole swarm, created by [`Client::rw_lock`], which has an example.
 ///
 /// The lock is fair: a reader that comes after a waiting writer waits as well.
-pub struct RwLock<R: Rpc = AnyRpc> {
-    client: Client<R>,
+pub struct RwLock {
+    client: Client,
     terms: LockTerms,
 }
 
-impl<R: Rpc> RwLock<R> {
+impl RwLock {
     /// As [`Lock::lease`](super::Lock::lease).
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
@@ -99,18 +99,18 @@ impl<R: Rpc> RwLock<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub fn read(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+    pub fn read(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
         let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
-        take_another(self.client.erased(), terms, true)
+        take_another(self.client.clone(), terms, true)
     }
 
     /// Takes the lock together with other readers, if no writer holds it or waits for it.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if a writer does.
-    pub fn try_read(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+    pub fn try_read(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
         let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
-        take_another(self.client.erased(), terms, false)
+        take_another(self.client.clone(), terms, false)
     }
 
     /// Takes the lock exclusively.
@@ -120,23 +120,23 @@ impl<R: Rpc> RwLock<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub fn write(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
-        take_another(self.client.erased(), self.terms.clone(), true)
+    pub fn write(&self) -> impl Future<Output = Result<LockGuard, LockError>> + Send + use<> {
+        take_another(self.client.clone(), self.terms.clone(), true)
     }
 }
 
-impl<R: Rpc> fmt::Debug for RwLock<R> {
+impl fmt::Debug for RwLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RwLock").field("terms", &self.terms).finish_non_exhaustive()
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A semaphore that at most `permits` holders hold at the same time. Its permits are holders of the lock of this
     /// name. If clients give different numbers, the smaller one applies while both are present.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # async fn example(client: roundtable_client::Client)
     /// # -> Result<(), roundtable_client::LockError> {
     /// let downloads = client.semaphore("downloads", 3);
     /// let permit = downloads.acquire().await?;
@@ -146,7 +146,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn semaphore<N>(&self, name: impl IntoBytes<N>, permits: u32) -> Semaphore<R> {
+    pub fn semaphore<N>(&self, name: impl IntoBytes<N>, permits: u32) -> Semaphore {
         Semaphore {
             client: self.clone(),
             terms: LockTerms::new(bytes_of(name), LockMode::Permit { of: permits }),
@@ -156,7 +156,7 @@ impl<R: Rpc> Client<R> {
     /// A lock for many readers or one writer.
     ///
     /// ```
-    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # async fn example(client: roundtable_client::Client)
     /// # -> Result<(), roundtable_client::LockError> {
     /// let catalogue = client.rw_lock("catalogue");
     /// let (one, other) = (catalogue.read().await?, catalogue.read().await?);
@@ -167,7 +167,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn rw_lock<N>(&self, name: impl IntoBytes<N>) -> RwLock<R> {
+    pub fn rw_lock<N>(&self, name: impl IntoBytes<N>) -> RwLock {
         RwLock { client: self.clone(), terms: LockTerms::new(bytes_of(name), LockMode::Exclusive) }
     }
 }

@@ -33,7 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How many members are dialled when a node takes most for dead, and how long their links may take.
 const SECOND_OPINIONS: (usize, Duration) = (3, Duration::from_millis(300));
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The swarm's members, to list or to watch. They come from gossip, so they need no quorum.
     ///
     /// ```no_run
@@ -46,7 +46,7 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn members(&self) -> Members {
-        Members { client: self.erased(), labels: Vec::new() }
+        Members { client: self.clone(), labels: Vec::new() }
     }
 
     /// Gives a running member these labels, and keeps its others. Returns all that it has then. The change lasts until
@@ -55,7 +55,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// [`Error::Refused`] if the labels would be too long together. [`Error::Unknown`]: they may have changed.
     pub async fn set_labels(&self, node: NodeId, labels: Labels) -> Result<Labels, Error> {
-        self.ask(node, ChangeLabels { set: labels, unset: Vec::new() }).await
+        self.internal().ask(node, ChangeLabels { set: labels, unset: Vec::new() }).await
     }
 
     /// Takes a label from a running member, if it has it. Otherwise as [`set_labels`](Self::set_labels).
@@ -63,7 +63,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// [`Error::Unknown`]: the label may be gone.
     pub async fn remove_label(&self, node: NodeId, name: &str) -> Result<Labels, Error> {
-        self.ask(node, ChangeLabels { set: Labels::default(), unset: vec![name.to_owned()] }).await
+        self.internal().ask(node, ChangeLabels { set: Labels::default(), unset: vec![name.to_owned()] }).await
     }
 }
 
@@ -175,7 +175,7 @@ impl ListSource {
         if self.is_cut_off && !was_cut_off {
             warn!("the node that answers is cut off, or the members that it misses are down");
         }
-        Ok(self.newest.take(self.last.as_ref().map(|(node, _)| *node), list, client.now()))
+        Ok(self.newest.take(self.last.as_ref().map(|(node, _)| *node), list, client.internal().now()))
     }
 
     /// Waits for a change at the same node, or else takes the list of another.
@@ -222,7 +222,9 @@ impl ListSource {
             self.attempts += 1;
             router.dial_more();
             tokio::time::sleep(RETRY_PAUSE).await;
-            if client.now().since(*failing_since.get_or_insert(client.now())) >= client.deadline() {
+            if client.internal().now().since(*failing_since.get_or_insert(client.internal().now()))
+                >= client.internal().deadline()
+            {
                 return Err(error);
             }
         }

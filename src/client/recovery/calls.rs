@@ -9,11 +9,11 @@ use roundtable_core::id::PartitionId;
 use roundtable_net::Rpc;
 
 /// # For operators
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Prepares the recovery of partitions that have lost their majority for good, as after a crash of two of three
     /// peers in memory. Nothing recovers by itself, because a node can't tell a crash from a broken network.
     pub fn recovery(&self) -> SwarmRecovery {
-        SwarmRecovery { client: self.erased(), selected: BTreeSet::new(), abandons_lost: false }
+        SwarmRecovery { client: self.clone(), selected: BTreeSet::new(), abandons_lost: false }
     }
 }
 

@@ -114,7 +114,7 @@ pub struct Recovery {
 impl Recovery {
     /// A recovery of the `selected` partitions, or of all if none is.
     pub async fn new(client: Client, selected: BTreeSet<PartitionId>) -> Result<Self, RecoveryError> {
-        let map = client.map().await?;
+        let map = client.internal().map().await?;
         // While the swarm grows, children have the numbers after those of their parents.
         let last = if map.is_growing() { 2 * map.partitions } else { map.partitions } - 1;
         match selected.iter().find(|partition| partition.0 > last) {
@@ -130,7 +130,7 @@ impl Recovery {
     ) -> Result<(Survey, Findings), RecoveryError> {
         let (survey, findings) = self.watch(&self.selected, progress).await?;
         if self.selected.is_empty() && survey.view.partitions != self.map.partitions {
-            self.map = self.client.map().await?;
+            self.map = self.client.internal().map().await?;
         }
         if (survey.view.swarm, survey.view.partitions) != (self.map.swarm, self.map.partitions) {
             return Err(RecoveryError::HasGrown);
@@ -185,7 +185,10 @@ impl Recovery {
             earlier.extend(round.iter().map(|action| action.partition));
             let ask = |action: Action| async move {
                 let Action { partition, node, empty } = action;
-                Progress::Answered(action, self.client.recover_by(&self.map, node, partition, empty).await)
+                Progress::Answered(
+                    action,
+                    self.client.internal().recover_by(&self.map, node, partition, empty).await,
+                )
             };
             let mut answers = futures::stream::iter(round).map(ask).buffer_unordered(RECOVERED_AT_ONCE);
             while let Some(answer) = answers.next().await {

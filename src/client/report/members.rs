@@ -21,8 +21,8 @@ pub struct MemberDetails(VecMap<NodeId, MemberInfo>);
 impl MemberDetails {
     /// Asks a node.
     pub async fn look(client: &Client, node: NodeId) -> Self {
-        let client = client.with_deadline(client.deadline().min(ANSWER_LIMIT));
-        let list = client.ask(node, ListMembers { known: None }).await;
+        let client = client.with_deadline(client.internal().deadline().min(ANSWER_LIMIT));
+        let list = client.internal().ask(node, ListMembers { known: None }).await;
         Self::of(list.map_or_default(|list| list.members))
     }
 

@@ -23,7 +23,8 @@ pub fn of(node: NodeId) -> Option<String> {
 
 /// Asks the swarm for its members' names.
 pub async fn learn(client: &Client) {
-    let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
+    let Ok(names) = client.with_deadline(client.internal().deadline().min(ANSWER_LIMIT)).node_names().await
+    else {
         return;
     };
     note(names);
@@ -31,7 +32,9 @@ pub async fn learn(client: &Client) {
 
 /// Asks one member for the names that it knows: only some may remember a node that was replaced.
 pub async fn learn_from(client: &Client, node: NodeId) {
-    if let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).ask(node, Names).await {
+    if let Ok(names) =
+        client.with_deadline(client.internal().deadline().min(ANSWER_LIMIT)).internal().ask(node, Names).await
+    {
         note(names.0.into_iter().map(|(node, name)| (node, name.into())));
     }
 }

@@ -22,7 +22,7 @@ pub async fn commit(
     grant: Option<LockGrant>,
     steps: &[Step],
 ) -> Result<Committed, TransactionError> {
-    let mut transaction = client.of_all_kinds().transaction();
+    let mut transaction = client.internal().of_all_kinds().transaction();
     transaction.grant = grant.map(Into::into);
     for step in steps.iter().cloned() {
         transaction = match step {

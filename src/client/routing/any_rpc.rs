@@ -7,26 +7,15 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::handle::Client;
 use roundtable_core::access::AccessList;
 use roundtable_core::id::NodeId;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_net::{NodeEnd, RedialState, Rpc};
 use roundtable_wire::{Request, Response, RpcError};
 
-/// Any network: the default type parameter of [`Client`] and of what a client creates.
+/// Any network: the links of a connection, the queue of a node, or the simulator.
 #[derive(Clone)]
 pub struct AnyRpc(Arc<dyn DynRpc>);
-
-/// A network whose [`Client`] converts into a plain one with `into`. The orphan rule keeps another crate from
-/// implementing `From` itself.
-pub trait Erasable: Rpc {}
-
-impl<R: Erasable> From<Client<R>> for Client {
-    fn from(client: Client<R>) -> Self {
-        client.erased()
-    }
-}
 
 type RpcResult = Result<Response, RpcError>;
 

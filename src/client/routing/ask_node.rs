@@ -19,8 +19,8 @@ use roundtable_wire::{Listed, Refusal, Request, Response, RpcError};
 
 /// Sends one node, which need not be linked yet, a request that can safely be repeated. If `to` is `None`, the request
 /// goes to the client's own node, or to any linked one.
-pub(crate) async fn ask<R, A: Listed>(
-    client: &Client<R>,
+pub(crate) async fn ask<A: Listed>(
+    client: &Client,
     to: Option<NodeId>,
     request: A,
 ) -> Result<A::Answer, Error> {

@@ -19,9 +19,9 @@ impl Client {
         query: fn(Vec<u8>) -> Query,
         read: ReadPage<T>,
     ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
-        let client = self.for_bulk();
+        let client = self.internal().for_bulk();
         stream::once(async move {
-            let partitions: Vec<_> = client.known_view().await?.partitions().collect();
+            let partitions: Vec<_> = client.internal().known_view().await?.partitions().collect();
             let page = move |partition, after: Vec<u8>| {
                 let client = client.clone();
                 async move {

@@ -149,7 +149,7 @@ impl Client {
         query: &Query,
         read: ReadPage<T>,
     ) -> Result<Page<T>, Error> {
-        let answers = partition.in_parts(|part| self.read_at(part, query.clone())).await?;
+        let answers = partition.in_parts(|part| self.internal().read_at(part, query.clone())).await?;
         let mut all = Vec::new();
         let mut end = None;
         let parts = answers.len();

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
-use crate::handle::{Client, ClientState};
+use crate::handle::{Client, ClientState, InternalClient};
 use roundtable_net::Rpc;
 use roundtable_wire::{ListMembers, NodeResponse, Response};
 
@@ -26,11 +26,11 @@ const TICK: Duration = Duration::from_secs(1);
 /// How many ticks a view is used for, for each of its members.
 const TICKS_PER_MEMBER: usize = 5;
 
-impl<R: Rpc> Client<R> {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Starts the task that keeps the view current. It ends with the last clone.
-    #[doc(hidden)]
-    pub fn keep_view_current(&self) {
-        self.spawn(keep_current(Arc::downgrade(&self.shared), self.rpc().clone()));
+    pub fn keep_view_current(self) {
+        self.spawn(keep_current(Arc::downgrade(&self.client.shared), self.rpc().clone()));
     }
 }
 

@@ -143,7 +143,7 @@ impl Pool {
         }
         // A node lets its own client do everything, also on behalf of an HTTP client.
         self.client.check_rights(&self.request(ShardMessage::Close { secret: 0 }))?;
-        let deadline = self.client.now() + self.client.deadline();
+        let deadline = self.client.internal().now() + self.client.internal().deadline();
         let last_deadline =
             if self.client.options.is_deadline_firm { deadline } else { deadline + DEFAULT_HANDOVER };
         let key = Bytes::copy_from_slice(key);
@@ -161,7 +161,7 @@ impl Asking<'_> {
     /// The time in which the request may still begin.
     fn left(&self) -> Duration {
         let client = &self.pool.client;
-        (self.deadline - (client.deadline() / 4).min(MAX_MARGIN)).since(client.now())
+        (self.deadline - (client.internal().deadline() / 4).min(MAX_MARGIN)).since(client.internal().now())
     }
 
     async fn run(mut self) -> Result<Bytes, ShardError> {
@@ -250,7 +250,9 @@ impl Asking<'_> {
             self.seen = Some((shard, lock.as_ref().map(|lock| lock.version)));
             if lock.as_ref().is_some_and(|lock| !lock.waiters.is_empty()) {
                 // A successor waits, so the shard is being handed over.
-                self.deadline = self.last_deadline.min(pool.client.now() + self.pool.client.deadline());
+                self.deadline = self
+                    .last_deadline
+                    .min(pool.client.internal().now() + self.pool.client.internal().deadline());
             }
             match lock.and_then(|lock| Owner::of(shard, &lock)).map(Arc::new) {
                 Some(owner) if owner.note.count == count => {
@@ -277,40 +279,47 @@ impl Asking<'_> {
             body: self.body.clone(),
         };
         let request = self.pool.request(ShardMessage::Call { member: owner.note.member, call });
-        Err(match client.rpc().call(node, request, self.deadline.since(client.now())).await {
-            Ok(Response::Shards(ShardResponse::Ended(result))) => match result {
-                CallResult::Answered(answer) => return Ok(answer),
-                CallResult::NotOwner => ShardError::NoOwner(shard),
-                CallResult::Busy => ShardError::Busy(shard),
-                CallResult::Invalid(why) => ShardError::Invalid(why),
-                CallResult::Unanswered(why) => match why.strip_prefix(FAILED) {
-                    Some(error) => ShardError::Failed(error.to_owned()),
-                    None => ShardError::Unanswered(why),
+        Err(
+            match client
+                .internal()
+                .rpc()
+                .call(node, request, self.deadline.since(client.internal().now()))
+                .await
+            {
+                Ok(Response::Shards(ShardResponse::Ended(result))) => match result {
+                    CallResult::Answered(answer) => return Ok(answer),
+                    CallResult::NotOwner => ShardError::NoOwner(shard),
+                    CallResult::Busy => ShardError::Busy(shard),
+                    CallResult::Invalid(why) => ShardError::Invalid(why),
+                    CallResult::Unanswered(why) => match why.strip_prefix(FAILED) {
+                        Some(error) => ShardError::Failed(error.to_owned()),
+                        None => ShardError::Unanswered(why),
+                    },
                 },
+                Ok(Response::Refused(Refusal::Overloaded)) => ShardError::Busy(shard),
+                Ok(Response::Refused(Refusal::Denied(rights))) => Error::Denied(rights).into(),
+                Ok(Response::Refused(Refusal::BadRequest(why))) => Error::Refused(why).into(),
+                Ok(Response::Refused(_)) => {
+                    self.known().forget_node(node);
+                    ShardError::NoOwner(shard)
+                }
+                Ok(_) => ShardError::Unanswered("the node sent an unexpected answer".to_owned()),
+                Err(RpcError::Lost(why)) => ShardError::Unanswered(format!("no answer came ({why})")),
+                Err(RpcError::NotSent(_)) => {
+                    // Boxed: every request would otherwise copy its space.
+                    drop(boxed(timeout(self.left(), self.dial(node))).await);
+                    ShardError::NoOwner(shard)
+                }
             },
-            Ok(Response::Refused(Refusal::Overloaded)) => ShardError::Busy(shard),
-            Ok(Response::Refused(Refusal::Denied(rights))) => Error::Denied(rights).into(),
-            Ok(Response::Refused(Refusal::BadRequest(why))) => Error::Refused(why).into(),
-            Ok(Response::Refused(_)) => {
-                self.known().forget_node(node);
-                ShardError::NoOwner(shard)
-            }
-            Ok(_) => ShardError::Unanswered("the node sent an unexpected answer".to_owned()),
-            Err(RpcError::Lost(why)) => ShardError::Unanswered(format!("no answer came ({why})")),
-            Err(RpcError::NotSent(_)) => {
-                // Boxed: every request would otherwise copy its space.
-                drop(boxed(timeout(self.left(), self.dial(node))).await);
-                ShardError::NoOwner(shard)
-            }
-        })
+        )
     }
 
     async fn dial(&self, node: NodeId) {
         let client = &self.pool.client;
-        if let Ok(map) = client.map().await
+        if let Ok(map) = client.internal().map().await
             && let Some(member) = map.view.members.iter().find(|member| member.node == node)
         {
-            client.rpc().request_link(node, &member.addresses);
+            client.internal().rpc().request_link(node, &member.addresses);
         }
     }
 

@@ -51,6 +51,7 @@ impl Link {
         match self
             .pool
             .client
+            .internal()
             .rpc()
             .call_with_soft_timeout(node, request, wait + SOFT_TIMEOUT, MAX_DEADLINE)
             .await
@@ -67,7 +68,7 @@ impl Link {
     /// Moves calls from a node's queue into the inbox. Returns whether the node has answered.
     async fn fetch(&self, node: NodeId, wait: Duration, inbox: &Inbox) -> bool {
         let fetch = ShardMessage::Fetch { secret: self.secret, timeout_ms: millis(wait) };
-        let sent = self.pool.client.now();
+        let sent = self.pool.client.internal().now();
         let Some(ShardResponse::Calls(calls)) = self.ask(node, fetch, wait).await else { return false };
         for call in calls {
             // From before the fetch, so that a pause of this process counts.
@@ -79,8 +80,8 @@ impl Link {
 
     /// Opens a queue at a node: at the member's own, or else at one that stays in the swarm. Returns whether one took it.
     pub(super) async fn open(&self, inbox: &Inbox) -> bool {
-        let rpc = self.pool.client.rpc();
-        let Ok(map) = self.pool.client.map().await else { return false };
+        let rpc = self.pool.client.internal().rpc();
+        let Ok(map) = self.pool.client.internal().map().await else { return false };
         let is_fit = |node| rpc.home() == Some(node) || rpc.is_linked(node);
         let mut members: Vec<_> = map.view.members.iter().filter(|member| is_fit(member.node)).collect();
         // Different members choose different nodes.
@@ -123,7 +124,7 @@ impl Link {
             loop {
                 fetched.notified().await;
                 sleep(EXPIRY_INTERVAL).await;
-                if inbox.expire(self.pool.client.now()) {
+                if inbox.expire(self.pool.client.internal().now()) {
                     fetched.notify_one();
                 }
             }

@@ -164,7 +164,9 @@ impl Serve {
 
     /// Serves until the application's signal, or until the client's own node ends.
     async fn run(mut self) -> Result<(), ShardError> {
-        let Some(node) = self.pool.client.rpc().node_end() else { return boxed(self.serve()).await };
+        let Some(node) = self.pool.client.internal().rpc().node_end() else {
+            return boxed(self.serve()).await;
+        };
         let ends_with_node = Arc::new(AtomicBool::new(false));
         let signal = self.until;
         let watched = node.clone();
@@ -259,7 +261,7 @@ impl Joining {
         tokio::select! {
             biased;
             done = self.client.through_outages(self.end, is_outage, step) => done.map(Some),
-            () = &mut self.until, if self.end.is_some_and(|end| self.client.now() < end) => Ok(None),
+            () = &mut self.until, if self.end.is_some_and(|end| self.client.internal().now() < end) => Ok(None),
         }
     }
 }
@@ -359,8 +361,9 @@ impl Member {
 
     /// Takes a share of the membership lock. The number of shards can't change while any member has one.
     async fn join(&self, client: Client) -> Result<LockGuard, ShardError> {
-        let membership =
-            self.share(self.pool.members_lock(), self.membership_note(), client.deadline()).await?;
+        let membership = self
+            .share(self.pool.members_lock(), self.membership_note(), client.internal().deadline())
+            .await?;
         match self.pool.through(client).count().await? {
             Some(count) if count != self.note.count => {
                 // If the release fails, the lease ends.
@@ -393,7 +396,7 @@ impl Member {
 
     /// The note that this member's membership lock should have now.
     fn membership_note(&self) -> String {
-        let now = self.pool.client.now();
+        let now = self.pool.client.internal().now();
         let mut failures = lock(&self.failures);
         failures.forget(now, |shard| self.inbox.is_served(shard));
         let declined = failures.declined(now);

@@ -66,7 +66,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// What the function of a shard returns. Any error converts into its error with `?`.
 pub type ShardResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The pool of this name: processes that divide the shards of some work among themselves.
     ///
     /// ```no_run
@@ -88,7 +88,7 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn shards(&self, name: impl AsRef<[u8]>) -> Shards {
-        Shards { pool: Pool::new(self.erased(), name.as_ref()) }
+        Shards { pool: Pool::new(self.clone(), name.as_ref()) }
     }
 }
 

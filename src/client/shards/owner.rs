@@ -102,7 +102,7 @@ impl Member {
 
     fn note_fault(&self, shard: u32, fault: &Fault, has_answered: bool) {
         let why = fault.to_string();
-        let now = self.pool.client.now();
+        let now = self.pool.client.internal().now();
         (self.terms.report)(shard, if let Fault::Failed(error) = fault { error.as_ref() } else { fault });
         // A command that takes no requests has done its work if it ends well.
         if matches!(fault, Fault::Returned) && !self.terms.takes_requests {
@@ -143,7 +143,7 @@ impl Member {
             inbox: Arc::downgrade(&self.inbox),
             news: self.inbox.open(number, guard.token(), traffic),
             closing: closing.clone(),
-            clock: self.pool.client.clock(),
+            clock: self.pool.client.internal().clock(),
         };
         let function = AssertUnwindSafe(async { (self.terms.function)(shard).await }).catch_unwind();
         let function = RUNNING.scope((self.note.member, number), function);

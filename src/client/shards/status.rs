@@ -100,7 +100,7 @@ impl Member {
                 }
                 None => {
                     let name = self.pool.reports_lock();
-                    let wait = self.pool.client.deadline();
+                    let wait = self.pool.client.internal().deadline();
                     *claim = boxed(self.share(name, report.clone(), wait)).await.ok();
                     told = Some(report);
                 }

@@ -76,7 +76,7 @@ async fn divide(
 impl Client {
     /// A clone whose operations end at this time.
     fn until(&self, until: Timestamp) -> Self {
-        self.with_deadline(until.since(self.now()))
+        self.with_deadline(until.since(self.internal().now()))
     }
 
     /// Fails with [`TransactionError::Contended`] as soon as it meets another transaction. Also returns the partitions in
@@ -88,10 +88,10 @@ impl Client {
     ) -> Result<(Results, Vec<PartitionRef>), TransactionError> {
         let Draft { conditions, changes, grant, .. } = draft;
         let grant = grant.as_ref().filter(|_| !planted(Mutation::LostHolderWrites));
-        let until = self.now() + self.deadline();
+        let until = self.internal().now() + self.internal().deadline();
         let fence = grant.map(|grant| grant.token).filter(|_| !changes.is_empty());
         loop {
-            let view = self.known_view().await?;
+            let view = self.internal().known_view().await?;
             let swarm = view.swarm;
             let client = self.until(until);
             let (mut parts, numbers) = divide(conditions, changes, &view).await;
@@ -145,7 +145,7 @@ impl Client {
         if let Some(token) = fence {
             part.add_fence(token);
         }
-        match self.write_within(PartitionRef { swarm, span }, Operation::Transact { part }).await {
+        match self.internal().write_within(PartitionRef { swarm, span }, Operation::Transact { part }).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 Ok(keys.into_iter().zip(results).collect())
             }
@@ -171,7 +171,7 @@ impl Client {
         rounds: Option<usize>,
         grant: Option<Arc<LockGrant>>,
     ) -> Result<Results, TransactionError> {
-        let until = self.now() + self.deadline();
+        let until = self.internal().now() + self.internal().deadline();
         let Some(home) = Coordinator::home_of(&parts) else { return Ok(Results::new()) };
         let id = self.transaction_id(swarm, home).await?;
         let coordinator = match rounds {
@@ -286,19 +286,19 @@ impl Client {
     async fn transaction_id(&self, swarm: SwarmId, home: Span) -> Result<TransactionId, Error> {
         let partition = PartitionRef { swarm, span: home };
         let known = lock(&self.shared.home_clocks).get(&(swarm, home.id())).copied();
-        let fresh = known.filter(|(read_at, _)| self.now().since(*read_at) < CLOCK_FRESH);
+        let fresh = known.filter(|(read_at, _)| self.internal().now().since(*read_at) < CLOCK_FRESH);
         let (read_at, clock) = if let Some(fresh) = fresh {
             fresh
         } else {
-            let read_at = self.now();
-            let Answer::HomeClock(clock) = self.read_at(partition, Query::HomeClock).await? else {
+            let read_at = self.internal().now();
+            let Answer::HomeClock(clock) = self.internal().read_at(partition, Query::HomeClock).await? else {
                 return Err(unexpected());
             };
             lock(&self.shared.home_clocks).insert((swarm, home.id()), (read_at, clock));
             (read_at, clock)
         };
         let HomeClock { time, generation } = clock;
-        let ahead = self.now().since(read_at) + self.deadline() + EXPIRY_SLACK;
+        let ahead = self.internal().now().since(read_at) + self.internal().deadline() + EXPIRY_SLACK;
         let expiry =
             PartitionTime(time.0.saturating_add(u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX)));
         let random = lock(&self.shared.router.rng).random();

@@ -77,7 +77,13 @@ impl Attempt {
             return Ok(edited);
         }
         if !lock(&self.keys).read.contains_key(&key.name) {
-            let read = self.client()?.of_all_kinds().read(Query::GetIn { key: key.clone() }).await?;
+            let read = self
+                .client()?
+                .internal()
+                .of_all_kinds()
+                .internal()
+                .read(Query::GetIn { key: key.clone() })
+                .await?;
             let Answer::Entry(entry) = read else { return Err(unexpected()) };
             lock(&self.keys).read.entry(key.name.clone()).or_insert(entry);
         }
@@ -97,8 +103,12 @@ impl Attempt {
                 }
             }
         };
-        let tried =
-            self.client()?.try_edits(key.clone(), Some(version), before, vec![action.clone()]).await?.pop();
+        let tried = self
+            .client()?
+            .internal()
+            .try_edits(key.clone(), Some(version), before, vec![action.clone()])
+            .await?
+            .pop();
         let mut keys = lock(&self.keys);
         let Some(edited) = tried else {
             keys.outdated = Some(key.name.clone());

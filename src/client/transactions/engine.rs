@@ -18,7 +18,7 @@ use rand::RngExt as _;
 use super::commit::Results;
 use super::key_leases::KeyLeases;
 use super::{LockGrant, TransactionError};
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use roundtable_core::backoff::Backoff;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -112,7 +112,7 @@ impl Engine {
     pub fn new(client: &Client) -> Self {
         let client = client.with(|options| options.consistency = Consistency::Linearizable);
         Self {
-            deadline: client.now() + client.deadline(),
+            deadline: client.internal().now() + client.internal().deadline(),
             extra_time: Duration::ZERO,
             max_attempts: u32::MAX,
             lease_timeout: Duration::MAX,
@@ -122,7 +122,7 @@ impl Engine {
             lease_time: Duration::ZERO,
             has_key_leases: false,
             lost: 0,
-            began: client.now(),
+            began: client.internal().now(),
             client,
         }
     }
@@ -196,7 +196,7 @@ impl Engine {
     }
 
     fn left(&self) -> Duration {
-        (self.deadline + self.extra_time).since(self.client.now())
+        (self.deadline + self.extra_time).since(self.client.internal().now())
     }
 
     fn client(&self) -> Client {
@@ -212,7 +212,7 @@ impl Engine {
             if self.wanted.is_empty() || self.has_key_leases {
                 return Ok(());
             }
-            self.lease_time = MIN_KEY_LEASE + self.client.now().since(self.began) * 2;
+            self.lease_time = MIN_KEY_LEASE + self.client.internal().now().since(self.began) * 2;
             if self.lost >= self.max_attempts {
                 return Err(TransactionError::Contended);
             }
@@ -221,8 +221,10 @@ impl Engine {
                 let share = lock(&self.client.shared.router.rng).random_range(0.2..1.0);
                 tokio::time::sleep(pause.mul_f64(share).min(self.left())).await;
             }
-            let limit =
-                self.left().saturating_sub(self.client.deadline() / RESERVE_SHARE).min(self.lease_timeout);
+            let limit = self
+                .left()
+                .saturating_sub(self.client.internal().deadline() / RESERVE_SHARE)
+                .min(self.lease_timeout);
             if limit.is_zero() {
                 return Err(TransactionError::Contended);
             }
@@ -231,7 +233,7 @@ impl Engine {
                 Ok(Err(Error::NoQuorum)) => return Err(Error::NoQuorum.into()),
                 // The attempt may succeed without key leases, or fail with an error of its own.
                 Ok(_) => {
-                    self.began = self.client.now();
+                    self.began = self.client.internal().now();
                     self.has_key_leases = true;
                 }
             }
@@ -242,7 +244,7 @@ impl Engine {
     /// Keeps the key leases for as long as the attempt wanted them.
     fn renew_key_leases(&mut self) -> Boxed<'_, Infallible> {
         boxed(async move {
-            while self.client.now() + RENEWAL < self.began + self.lease_time {
+            while self.client.internal().now() + RENEWAL < self.began + self.lease_time {
                 tokio::time::sleep(RENEWAL).await;
                 // The attempt may succeed without them.
                 drop(self.key_leases.take(&self.wanted, self.lease_time).await);
@@ -259,7 +261,7 @@ impl Engine {
             // The commit would probably fail, and its locks would hold up the holders of key leases.
             let queues = self.wanted.is_empty()
                 && self.max_attempts > 1
-                && first.is_some_and(|key| self.client.is_contended(key));
+                && first.is_some_and(|key| self.client.internal().is_contended(key));
             if let Basis::Outdated(name) = &draft.basis {
                 self.lease_keys([(&name[..], LeaseMode::Exclusive)]);
                 self.lost += 1;
@@ -271,7 +273,7 @@ impl Engine {
                 }
                 self.lost += 1;
                 if let Some(key) = first {
-                    self.client.note_contended(key);
+                    self.client.internal().note_contended(key);
                 }
             }
             let mut yielder = Yielder::default();
@@ -298,7 +300,8 @@ impl Engine {
         }
         if only_reads && draft.basis == Basis::Reads && self.lost < MAX_LOOKS {
             let client = self.client();
-            let limit = if self.wanted.is_empty() { client.now().since(self.began) } else { self.left() };
+            let limit =
+                if self.wanted.is_empty() { client.internal().now().since(self.began) } else { self.left() };
             let confirmed = tokio::time::timeout(limit + LOOK_SLACK, client.confirm(&draft.conditions)).await;
             confirmed.map_err(|_| TransactionError::Contended)??;
             return self.end_reads(draft).await;
@@ -332,16 +335,15 @@ impl ContendedKeys {
     }
 }
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Whether this client has lately lost to others at a key.
-    #[doc(hidden)]
-    pub fn is_contended(&self, key: &[u8]) -> bool {
-        let mark = self.shared.contended.mark(key).load(Ordering::Relaxed);
+    pub fn is_contended(self, key: &[u8]) -> bool {
+        let mark = self.client.shared.contended.mark(key).load(Ordering::Relaxed);
         mark != 0 && self.now().as_micros() < mark
     }
 
-    #[doc(hidden)]
-    pub fn note_contended(&self, key: &[u8]) {
-        self.shared.contended.mark(key).store((self.now() + MARKED).as_micros(), Ordering::Relaxed);
+    pub fn note_contended(self, key: &[u8]) {
+        self.client.shared.contended.mark(key).store((self.now() + MARKED).as_micros(), Ordering::Relaxed);
     }
 }

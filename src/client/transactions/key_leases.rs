@@ -68,7 +68,7 @@ impl KeyLeases {
         keys: &BTreeMap<Vec<u8>, LeaseMode>,
         duration: Duration,
     ) -> Result<(), Error> {
-        let view = self.client.known_view().await?;
+        let view = self.client.internal().known_view().await?;
         let mut parts = BTreeMap::<_, Vec<_>>::new();
         for (name, mode) in keys.iter().filter(|(name, _)| (1..=MAX_KEY_BYTES).contains(&name.len())) {
             parts.entry(view.partition_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
@@ -143,7 +143,7 @@ impl Drop for KeyLeases {
     fn drop(&mut self) {
         if !self.is_empty() && !planted(Mutation::CancelKeepsLeases) {
             let ending = self.ending();
-            self.client.spawn(ending);
+            self.client.internal().spawn(ending);
         }
     }
 }
@@ -178,7 +178,10 @@ impl Client {
     /// Begins or ends a key lease. Returns its rank, and the partition's mark.
     async fn ask_leader(&self, partition: PartitionRef, watch: Watch) -> Result<(u64, PartitionMark), Error> {
         let mut call = Wait::at(self, partition, watch);
-        match tokio::time::timeout(self.deadline(), call.run()).await.map_err(|_| Error::TimedOut)?? {
+        match tokio::time::timeout(self.internal().deadline(), call.run())
+            .await
+            .map_err(|_| Error::TimedOut)??
+        {
             CallOutcome::Answer(Answer::Lease { rank, mark }) => Ok((rank, mark)),
             CallOutcome::Unchanged => Err(Error::TimedOut),
             _ => Err(unexpected()),

@@ -93,7 +93,7 @@ impl From<KeyError> for TransactionError {
 ///
 /// ```no_run
 /// # use roundtable_client::{Client, Condition, TransactionError};
-/// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
+/// # async fn example(client: Client) -> Result<(), TransactionError> {
 /// client
 ///     .transaction()
 ///     .require("seat-12", Condition::Absent)
@@ -105,8 +105,8 @@ impl From<KeyError> for TransactionError {
 /// # }
 /// ```
 #[must_use = "a transaction does nothing until it is committed"]
-pub struct Transaction<R = AnyRpc> {
-    client: Client<R>,
+pub struct Transaction {
+    client: Client,
     conditions: Vec<(Key, Condition)>,
     reads: Vec<Vec<u8>>,
     changes: Vec<(Key, logged::Change)>,
@@ -142,7 +142,7 @@ impl Committed {
     }
 }
 
-impl<R> fmt::Debug for Transaction<R> {
+impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transaction")
             .field("conditions", &self.conditions)
@@ -152,9 +152,9 @@ impl<R> fmt::Debug for Transaction<R> {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Starts a transaction: nothing is sent before it is committed.
-    pub fn transaction(&self) -> Transaction<R> {
+    pub fn transaction(&self) -> Transaction {
         Transaction {
             client: self.clone(),
             conditions: Vec::new(),
@@ -165,7 +165,7 @@ impl<R: Rpc> Client<R> {
     }
 }
 
-impl<R: Rpc> Transaction<R> {
+impl Transaction {
     /// Commits only if this holds.
     pub fn require<K>(mut self, key: impl IntoBytes<K>, condition: Condition) -> Self {
         self.conditions.push((Key::from(bytes_of(key)), condition));
@@ -227,7 +227,7 @@ impl<R: Rpc> Transaction<R> {
     /// Nothing changed, except after [`Error::Unknown`].
     pub async fn commit(self) -> Result<Committed, TransactionError> {
         let Self { client, conditions, reads, changes, grant } = self;
-        Transaction { client: client.erased(), conditions, reads, changes, grant }.run().await
+        Transaction { client: client.clone(), conditions, reads, changes, grant }.run().await
     }
 }
 
@@ -244,7 +244,7 @@ impl Transaction {
 
     async fn draft(&self, client: Client) -> Result<(Entries, Draft), TransactionError> {
         let keys: Vec<_> = self.reads.iter().cloned().map(Key::from).collect();
-        let found = client.read_batch(&Vec::from_iter(&keys), true).await;
+        let found = client.internal().read_batch(&Vec::from_iter(&keys), true).await;
         let client = &client;
         let read = |(key, found): (Key, Option<Answer>)| async move {
             let entry = match found {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::edits::EditedCollection;
 use super::{Basis, Change, Draft, Engine, LockGrant, TransactionError, check_size, draft_of, ttl_ms};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, Via};
+use crate::handle::{Client, Error};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -18,11 +17,11 @@ use roundtable_state_machine::collection::AnyEntry;
 use roundtable_state_machine::{Entry, Kind};
 
 /// One run of the function given to [`Client::transact`]: what it reads and what it will write. Clones are the same run.
-pub struct Attempt<R = AnyRpc> {
-    client: Client,
+#[derive(Clone)]
+pub struct Attempt {
+    pub(crate) client: Client,
     /// The deadline of the whole transaction.
     until: Timestamp,
-    rpc: Via<R>,
     pub(super) keys: Arc<Mutex<Keys>>,
     /// Held during each action on a collection: it builds on those before it.
     pub(super) acting: Arc<tokio::sync::Mutex<()>>,
@@ -42,7 +41,7 @@ pub(super) struct Keys {
 }
 
 /// # Transactions
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Runs a function that reads and writes keys, as if no other client did meanwhile.
     ///
     /// Its writes happen when it returns `Ok`, all at one moment, and only if nothing that it read has changed. Otherwise
@@ -50,7 +49,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// ```no_run
     /// # use roundtable_client::{Client, TransactionError};
-    /// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
+    /// # async fn example(client: Client) -> Result<(), TransactionError> {
     /// client
     ///     .transact(async |t| {
     ///         let todo = t.get("todo").await?.unwrap_or_default();
@@ -98,7 +97,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// Those of the function, and as [`Transaction::commit`](super::Transaction::commit).
-    pub async fn transact<T, E, F>(&self, work: impl FnMut(Attempt<R>) -> F) -> Result<T, E>
+    pub async fn transact<T, E, F>(&self, work: impl FnMut(Attempt) -> F) -> Result<T, E>
     where
         E: From<TransactionError>,
         F: Future<Output = Result<T, E>>,
@@ -110,16 +109,15 @@ impl<R: Rpc> Client<R> {
     pub(crate) async fn transact_holding<T, E, F>(
         &self,
         grant: Option<Arc<LockGrant>>,
-        mut work: impl FnMut(Attempt<R>) -> F,
+        mut work: impl FnMut(Attempt) -> F,
     ) -> Result<T, E>
     where
         E: From<TransactionError>,
         F: Future<Output = Result<T, E>>,
     {
         let compute = move |client: Client| {
-            let until = client.now() + client.deadline();
-            let attempt =
-                Attempt { client, until, rpc: PhantomData, keys: Arc::default(), acting: Arc::default() };
+            let until = client.internal().now() + client.internal().deadline();
+            let attempt = Attempt { client, until, keys: Arc::default(), acting: Arc::default() };
             let running = work(attempt.clone());
             let grant = grant.clone();
             async move {
@@ -130,7 +128,7 @@ impl<R: Rpc> Client<R> {
                 }
             }
         };
-        let (result, outcome) = Engine::new(&self.erased()).run(compute).await?;
+        let (result, outcome) = Engine::new(&self.clone()).run(compute).await?;
         let value = result?;
         outcome?;
         Ok(value)
@@ -151,7 +149,7 @@ fn no_string(kind: &str) -> TransactionError {
     Error::Refused(format!("the key holds a {kind}, not a string: nothing was changed")).into()
 }
 
-impl<R: Rpc> Attempt<R> {
+impl Attempt {
     /// Reads a string: what this attempt has written, otherwise what is stored. `None`: absent.
     ///
     /// # Errors
@@ -199,14 +197,8 @@ impl<R: Rpc> Attempt<R> {
 
     /// A client for the time that is left.
     pub(super) fn client(&self) -> Result<Client, Error> {
-        let left = self.until.since(self.client.now());
+        let left = self.until.since(self.client.internal().now());
         if left.is_zero() { Err(Error::TimedOut) } else { Ok(self.client.with_deadline(left)) }
-    }
-
-    /// A clone whose type doesn't name the network, and its client.
-    pub(crate) fn erased(&self) -> (Attempt, &Client) {
-        let Self { client, until, keys, acting, .. } = self.clone();
-        (Attempt { client, until, rpc: PhantomData, keys, acting }, &self.client)
     }
 
     fn change(&self, key: Vec<u8>, change: Change) {
@@ -236,19 +228,7 @@ impl<R: Rpc> Attempt<R> {
     }
 }
 
-impl<R> Clone for Attempt<R> {
-    fn clone(&self) -> Self {
-        Self {
-            client: self.client.clone(),
-            until: self.until,
-            rpc: PhantomData,
-            keys: Arc::clone(&self.keys),
-            acting: Arc::clone(&self.acting),
-        }
-    }
-}
-
-impl<R> fmt::Debug for Attempt<R> {
+impl fmt::Debug for Attempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Attempt").field("keys", &self.keys).finish_non_exhaustive()
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::TransactionError;
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
 use roundtable_net::future::try_join_all;
@@ -25,7 +25,7 @@ impl Client {
     /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
     pub(super) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
         let keys: Vec<&Key> = conditions.iter().map(|(key, _)| key).collect();
-        let all = self.stamps(&keys).await?;
+        let all = self.internal().stamps(&keys).await?;
         for (number, (_, stamp)) in all.iter().enumerate() {
             let found = if let Stamp::At(version) = stamp { Some(*version) } else { None };
             if conditions[number].1 != found.map_or(Condition::Absent, Condition::Version) {
@@ -36,25 +36,14 @@ impl Client {
             return Ok(());
         }
         // Absence is proved only by two equal stamps, and the other keys must stay unchanged between those, too.
-        if self.stamps(&keys).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
-    }
-
-    /// The stamp of each key, in their order.
-    #[doc(hidden)]
-    pub async fn stamps(&self, keys: &[&Key]) -> Result<Vec<TermStamp>, Error> {
-        loop {
-            match self.stamps_by_partition(keys).await {
-                Err(Error::Split) => {}
-                result => return Ok(result?.into_values().collect()),
-            }
-        }
+        if self.internal().stamps(&keys).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
     }
 
     async fn stamps_by_partition(&self, keys: &[&Key]) -> Result<BTreeMap<usize, TermStamp>, Error> {
-        let view = self.known_view().await?;
+        let view = self.internal().known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         let mut seen = BTreeMap::new();
-        for (number, answer) in self.read_batch(keys, false).await.into_iter().enumerate() {
+        for (number, answer) in self.internal().read_batch(keys, false).await.into_iter().enumerate() {
             if let Some(Answer::Stamps { term, stamps }) = answer
                 && let [stamp] = stamps[..]
             {
@@ -69,7 +58,7 @@ impl Client {
         }
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
-            match self.read_at(partition, Query::Stamps { keys }).await? {
+            match self.internal().read_at(partition, Query::Stamps { keys }).await? {
                 Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
                     .into_iter()
                     .zip(stamps)
@@ -81,5 +70,18 @@ impl Client {
         let pages = try_join_all(PARALLEL, pages.into_iter().map(ask)).await?;
         seen.extend(pages.into_iter().flatten());
         Ok(seen)
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// The stamp of each key, in their order.
+    pub async fn stamps(self, keys: &[&Key]) -> Result<Vec<TermStamp>, Error> {
+        loop {
+            match self.client.stamps_by_partition(keys).await {
+                Err(Error::Split) => {}
+                result => return Ok(result?.into_values().collect()),
+            }
+        }
     }
 }

@@ -71,7 +71,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 pub struct Node {
     pub(crate) rpc: NodeRpc,
     /// The application's client. The node's own tasks have others.
-    pub(crate) client: Client<NodeRpc>,
+    pub(crate) client: Client,
     pub(crate) signals: Arc<NodeSignals>,
     pub(crate) swarm: String,
     pub(crate) reach: Reach,
@@ -127,7 +127,7 @@ impl Node {
         holder.note();
         let refusals = parts.runtime.refusals();
         tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
-        let task_client = || new_client(parts.rpc.clone()).into();
+        let task_client = || new_client(parts.rpc.clone());
         parts.rpc.services.spawn(&mut tasks, parts.rpc.me, task_client, parts.worker, &parts.signals.stop);
         let ready =
             boxed(share::note_readiness(task_client(), parts.rpc.me, parts.signals.swarm.subscribe()));
@@ -136,15 +136,15 @@ impl Node {
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
         let client = new_client(parts.rpc.clone());
-        parts.rpc.services.cache_hits.get_or_init(|| client.cache_hits());
+        parts.rpc.services.cache_hits.get_or_init(|| client.internal().cache_hits());
         if !parts.owns_process {
-            client.watch_runtime();
+            client.internal().watch_runtime();
         }
         // The ports use this client, so their overload is the node's.
-        client.note_refusals(move || refusals.count());
-        client.release_at_exit(parts.rpc.net.clone());
-        tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
-        let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));
+        client.internal().note_refusals(move || refusals.count());
+        client.internal().release_at_exit(parts.rpc.net.clone());
+        tasks.spawn(boxed(own_client::end_with_node(client.clone(), Arc::clone(&parts.signals))));
+        let views = boxed(own_client::update_views(client.clone(), parts.signals.events.subscribe()));
         for check in [twins, dial_back, views] {
             let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
             tasks.spawn(boxed(async { check.await.unwrap_or_default() }));
@@ -217,8 +217,8 @@ impl Node {
     }
 
     /// A client of the node's swarm. This is as cheap as a clone: all share one session.
-    pub fn client(&self) -> Client<NodeRpc> {
-        self.client.for_new_caller()
+    pub fn client(&self) -> Client {
+        self.client.internal().for_new_caller()
     }
 
     /// Events of the node and its swarm. The first listener receives all events since the start, others only new
@@ -289,7 +289,7 @@ impl Node {
     /// The first step of [`Node::leave`].
     pub(crate) async fn give_up_data(&self) {
         self.rpc.services.shards.drain().await;
-        self.client.finish_clean_ups().await;
+        self.client.internal().finish_clean_ups().await;
         if self.rpc.inputs.send(Input::Leave).await.is_ok() {
             self.left().await;
         }
@@ -307,7 +307,7 @@ impl Node {
     pub async fn hand_over(&self) {
         self.unregister.cancel();
         self.rpc.services.shards.drain().await;
-        self.client.finish_clean_ups().await;
+        self.client.internal().finish_clean_ups().await;
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
             // After the limit, it is a crash for the other nodes.
@@ -320,7 +320,7 @@ impl Node {
     pub async fn end(&self) {
         self.unregister.cancel();
         self.rpc.services.mailboxes.close().await;
-        self.client.end().await;
+        self.client.internal().end().await;
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;
         self.signals.stop.cancel();
@@ -337,7 +337,7 @@ impl Node {
 impl Drop for Node {
     /// Like a crash: clients that outlive the node lose their links as well.
     fn drop(&mut self) {
-        self.client.end_at_once();
+        self.client.internal().end_at_once();
         self.signals.stop.cancel();
         self.rpc.net.abort();
         self.rpc.services.shards.node_end.finish();

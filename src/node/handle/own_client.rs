@@ -17,7 +17,7 @@ const VIEW_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) async fn update_views(client: Client, mut events: Receiver<NodeEvent>) {
     while !matches!(events.recv().await, Err(RecvError::Closed)) {
         events = events.resubscribe();
-        client.update_view().await;
+        client.internal().update_view().await;
         sleep(VIEW_PAUSE).await;
     }
 }
@@ -28,8 +28,8 @@ pub(crate) async fn end_with_node(client: Client, signals: Arc<NodeSignals>) {
         signals.left.cancelled().await;
         // The links still lead to the other members, so the calls under way can finish.
         sleep(DEFAULT_DEADLINE).await;
-        client.end().await;
+        client.internal().end().await;
     };
     signals.stop.run_until_cancelled(left).await;
-    client.end_at_once();
+    client.internal().end_at_once();
 }

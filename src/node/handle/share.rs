@@ -32,7 +32,7 @@ impl Node {
     ///
     /// The wait has no time limit, and needs three members with data. Put a timeout around it if they may never come.
     pub async fn healthy(&self) -> bool {
-        let client = self.client().erased();
+        let client = self.client();
         self.until(|| async {
             let Ok(view) = client.view().await else { return false };
             Checkup::look(&client, view, Purpose::Replication).await.health().node.at_once() > 0
@@ -42,7 +42,7 @@ impl Node {
 
     /// Waits until the node votes in every partition that the ring gives it, or has ended.
     pub(crate) async fn share(&self) {
-        let client = self.client().erased();
+        let client = self.client();
         self.until(|| async {
             let Ok((view, status)) = tokio::try_join!(client.view(), client.status(self.id())) else {
                 return false;

@@ -28,7 +28,7 @@ const FAILURES: usize = 2;
 
 /// Reports it if this node can only dial out, once for each set of its addresses. Doesn't end.
 pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
-    let client = new_client(rpc.clone()).into();
+    let client = new_client(rpc.clone());
     // It fails only if the node has ended.
     drop(signals.entered.subscribe().wait_for(Option::is_some).await);
     loop {

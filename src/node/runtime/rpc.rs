@@ -8,7 +8,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
 use crate::services::{Asked, Services};
-use roundtable_client::Erasable;
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::congestion::allowance;
@@ -20,7 +19,7 @@ use roundtable_wire::{Request, Response, RpcError};
 
 /// How a client inside a node reaches the swarm.
 #[derive(Debug, Clone)]
-pub struct NodeRpc {
+pub(crate) struct NodeRpc {
     pub(crate) me: NodeId,
     pub(crate) inputs: mpsc::Sender<Input>,
     /// The byte budget of requests from within, in the queue.
@@ -64,8 +63,6 @@ impl NodeRpc {
         answered(timeout, response).await
     }
 }
-
-impl Erasable for NodeRpc {}
 
 impl Rpc for NodeRpc {
     fn call(

@@ -184,7 +184,7 @@ impl Watch {
     }
 
     async fn rivals(&self) -> Vec<Rival> {
-        diagnose(&new_client(self.rpc.clone()).into(), self.rpc.me).await.rivals
+        diagnose(&new_client(self.rpc.clone()), self.rpc.me).await.rivals
     }
 
     /// A node has refused this one. Discovery also finds swarms of other names, which are no obstacle.

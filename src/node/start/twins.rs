@@ -16,8 +16,8 @@ use futures::future::join_all;
 use futures::stream::BoxStream;
 use tokio::time::{sleep, timeout};
 
-use crate::NodeRpc;
 use crate::runtime::inbox::Input;
+use crate::runtime::rpc::NodeRpc;
 use roundtable_client::Connection;
 use roundtable_client::connection::new_client;
 use roundtable_core::multiaddr::ip_in;
@@ -80,7 +80,7 @@ async fn twin_at(rpc: &NodeRpc, swarm: &str, address: &str) -> Option<Rival> {
     // In this order, twins that started together both give way, and never neither.
     let ours = new_client(rpc.clone()).status(rpc.me).await.ok()?;
     let theirs = visit.client().status(visit.linked_node().filter(|node| *node == rpc.me)?).await.ok()?;
-    let diagnosis = visit.client().ask(rpc.me, Diagnose).await.ok()?;
+    let diagnosis = visit.client().internal().ask(rpc.me, Diagnose).await.ok()?;
     let has_given_way = diagnosis.rivals.iter().any(|it| it.kind == RivalKind::Twin(rpc.me) && it.prevails);
     let is_other = !rpc.net.is_linked(visit.id());
     visit.close().await;

@@ -55,7 +55,7 @@ impl Conditions {
         key: &[u8],
         swap: impl Fn(Option<Version>) -> F,
     ) -> Result<T, Problem> {
-        let until = client.now() + client.deadline();
+        let until = client.internal().now() + client.internal().deadline();
         let mut version = match (&self.if_match, &self.if_none_match) {
             (Some(EntityTags::Listed(tags)), None)
                 if let Some(version) = tags.iter().find_map(|tag| tag.plain()) =>
@@ -63,10 +63,10 @@ impl Conditions {
                 Some(version)
             }
             (None, Some(EntityTags::Any)) => None,
-            _ => client.get_any(key).await?.map(|entry| entry.version),
+            _ => client.internal().get_any(key).await?.map(|entry| entry.version),
         };
         while self.hold(version.map(EntityTag::from)) {
-            if client.now() >= until {
+            if client.internal().now() >= until {
                 return Err(Problem::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "other clients kept changing the key: try again",

@@ -9,7 +9,7 @@ use roundtable_net::Rpc;
 
 /// The answer to `/livez`: fails only if a restart would help.
 pub(super) async fn live(client: &Client) -> Answer {
-    let alive = match client.rpc().home() {
+    let alive = match client.internal().rpc().home() {
         Some(node) => client.status(node).await.map(|_| "the node answers".to_owned()),
         None => Ok("this process is a client of the swarm".to_owned()),
     };
@@ -18,7 +18,7 @@ pub(super) async fn live(client: &Client) -> Answer {
 
 /// The answer to `/readyz`.
 pub(super) async fn ready(client: &Client) -> Answer {
-    answer(match client.rpc().home() {
+    answer(match client.internal().rpc().home() {
         Some(node) => should_get_requests(client, node).await,
         None => {
             client.view().await.map(|_| "a node of the swarm answers".to_owned()).map_err(|it| it.to_string())

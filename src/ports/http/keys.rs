@@ -33,7 +33,7 @@ pub(super) async fn get(
     parameters.finish()?;
     let conditions = Conditions::of(headers)?;
     let client = if stale { client.stale() } else { client.clone() };
-    let Some(entry) = client.get_any(&key).await? else {
+    let Some(entry) = client.internal().get_any(&key).await? else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
     };
     let version = entry.version;
@@ -149,7 +149,7 @@ pub(super) async fn delete(
             let swap = |expected| async move {
                 match expected {
                     Some(version) => client.compare_and_delete(key.clone(), version).await.map(|()| true),
-                    None => match client.get_any(key).await? {
+                    None => match client.internal().get_any(key).await? {
                         Some(entry) => Err(Error::Conflict { version: Some(entry.version) }),
                         None => Ok(false),
                     },
@@ -197,7 +197,7 @@ pub(super) async fn location(
     let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)
         .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
     // Where a key is can be said without its partition's quorum.
-    let read = match client.get_any(key).await {
+    let read = match client.internal().get_any(key).await {
         Ok(Some(entry)) => with_bytes(&version_json(Some(entry.version)), "value", &readable(&entry)),
         Ok(None) => version_json(None),
         Err(error) => json!(BodyJson::ReadFailed { error: error.to_string() }),

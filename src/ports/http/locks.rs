@@ -60,7 +60,7 @@ pub(super) async fn acquire(
     let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
     let wanted = parameters.duration("wait")?.unwrap_or_default();
     let wait = wanted.min(MAX_WAIT);
-    let began = client.now();
+    let began = client.internal().now();
     let note = parameters.bytes("note").unwrap_or_default();
     let mode = match (parameters.flag("shared")?, parameters.number("permits")?) {
         (false, None) => LockMode::Exclusive,
@@ -75,9 +75,13 @@ pub(super) async fn acquire(
     let text = named.unwrap_or_else(new_claim);
     let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, mode, lease, wait, note, is_own };
     let name = terms.name.clone();
-    match client.claim(terms).await? {
+    match client.internal().claim(terms).await? {
         Some(token) => Ok(held(&text, token)),
-        None => Err(taken(client.now().since(began), wanted, client.delay_of_lock(&name).await)),
+        None => Err(taken(
+            client.internal().now().since(began),
+            wanted,
+            client.internal().delay_of_lock(&name).await,
+        )),
     }
 }
 
@@ -104,7 +108,7 @@ pub(super) async fn renew(
 ) -> Result<Answer, Problem> {
     let text = named_claim(&mut parameters)?;
     parameters.finish()?;
-    match client.renew_claim(&name, claim_of(&name, text.as_bytes())).await? {
+    match client.internal().renew_claim(&name, claim_of(&name, text.as_bytes())).await? {
         Some(token) => Ok(held(&text, token)),
         None => Err(lost()),
     }
@@ -119,7 +123,7 @@ pub(super) async fn release(
     let text = named_claim(&mut parameters)?;
     parameters.finish()?;
     let claim = claim_of(&name, text.as_bytes());
-    if client.release_claim(name, claim).await? {
+    if client.internal().release_claim(name, claim).await? {
         Ok(BodyJson::Released { released: true }.answer())
     } else {
         Err(lost())

@@ -134,8 +134,8 @@ impl Listener {
     }
 
     /// Answers from now on. Raises this process's soft limit of open files to the hard limit.
-    pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
-        let server = self.serve_health(&client.erased());
+    pub fn serve(self, client: &Client) -> Server {
+        let server = self.serve_health(&client.clone());
         server.open();
         server
     }

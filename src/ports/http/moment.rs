@@ -31,7 +31,7 @@ pub(super) async fn list(
 ) -> Result<Answer, Problem> {
     let wanted = Wanted { limit: Some(limit + 1), budget: site.lists.clone(), ..Wanted::prefix(prefix) };
     let storage = || Entries { budget: &site.moments, bytes: 0 };
-    let listing = client.of_all_kinds().list_at_one_moment(&wanted, storage).await?;
+    let listing = client.internal().of_all_kinds().internal().list_at_one_moment(&wanted, storage).await?;
     let mut text = Text::default();
     text.add(r#"{"entries":["#, &site.moments)?;
     for (count, found) in listing.enumerate() {

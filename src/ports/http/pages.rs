@@ -47,7 +47,8 @@ pub(super) async fn list(
     // One more shows whether a page follows.
     let options =
         ListOptions { after, limit: Some(left + 1), budget: site.lists.clone(), ..ListOptions::default() };
-    let mut page = KeyPage { entries: Some(client.list_keys(&prefix, options)), left, bytes: 0, last: None };
+    let mut page =
+        KeyPage { entries: Some(client.internal().list_keys(&prefix, options)), left, bytes: 0, last: None };
     let mut first = br#"{"entries":["#.to_vec();
     page.add_piece(&mut first).await?;
     if page.entries.is_none() {

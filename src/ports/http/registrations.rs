@@ -24,7 +24,11 @@ pub(super) async fn register(
     let claim = claim(&key, &text);
     let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
     let value = value.read(MAX_VALUE_BYTES).await?;
-    match client.write(Operation::Register { key, value, claim, lease_ms, when: RegisterIf::Always }).await? {
+    match client
+        .internal()
+        .write(Operation::Register { key, value, claim, lease_ms, when: RegisterIf::Always })
+        .await?
+    {
         Reply::Written { version } => Ok(BodyJson::Registered { claim: &text, version: version.0 }.answer()),
         Reply::TooManyLocks => {
             Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")).into())
@@ -41,7 +45,7 @@ pub(super) async fn renew(
 ) -> Result<Answer, Problem> {
     let text = named_claim(&mut parameters)?;
     parameters.finish()?;
-    if client.renew_claim(&key, claim(&key, &text)).await?.is_none() {
+    if client.internal().renew_claim(&key, claim(&key, &text)).await?.is_none() {
         let why =
             "the key is not registered by this claim: its lease was over, or it was deleted or replaced";
         return Err(Problem::new(StatusCode::CONFLICT, why));
@@ -57,7 +61,7 @@ pub(super) async fn release(
 ) -> Result<Answer, Problem> {
     let claim = claim(&key, &named_claim(&mut parameters)?);
     parameters.finish()?;
-    match client.write(Operation::Unregister { key, claim }).await? {
+    match client.internal().write(Operation::Unregister { key, claim }).await? {
         Reply::Deleted { existed } => Ok(BodyJson::Deleted { existed }.answer()),
         other => Err(failure(&other).into()),
     }

@@ -156,7 +156,14 @@ async fn guarded(
         Err(Denied::Token) => {
             let ticket =
                 given_token(request.headers()).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
-            Some(site.client.rpc().access().and_then(|list| Bearer::of(ticket, list)).ok_or(Denied::Ticket)?)
+            Some(
+                site.client
+                    .internal()
+                    .rpc()
+                    .access()
+                    .and_then(|list| Bearer::of(ticket, list))
+                    .ok_or(Denied::Ticket)?,
+            )
         }
         Err(denied) => return Err(denied.into()),
     };
@@ -216,7 +223,7 @@ async fn routed(
         // These answers show the names of all locks.
         bearer.check(Need::READ_ALL)?;
     }
-    let client = &site.client.on_behalf_of(bearer).for_new_caller();
+    let client = &site.client.internal().on_behalf_of(bearer).internal().for_new_caller();
     let parameters = Parameters::parse(head.uri.query())?;
     match resource {
         Resource::Page => Ok(live::page()),
@@ -272,11 +279,11 @@ async fn routed(
 
 /// The metrics of the member that this server runs in.
 async fn counted(site: &HttpState) -> Result<Answer, Problem> {
-    let Some(node) = site.client.rpc().home() else {
+    let Some(node) = site.client.internal().rpc().home() else {
         let why = "this process is a client: only members have metrics (`roundtable up --http`)";
         return Err(Problem::new(StatusCode::NOT_FOUND, why));
     };
-    let metrics = site.client.ask(node, Metrics).await.map_err(|error| match error {
+    let metrics = site.client.internal().ask(node, Metrics).await.map_err(|error| match error {
         // The request writes nothing.
         Error::Refused(why) => Problem::new(StatusCode::BAD_GATEWAY, why),
         error => error.into(),
@@ -285,7 +292,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let text = match metrics.status.state {
         SwarmState::Created { .. } => {
             let view = site.client.view().await?;
-            let peers = site.client.ask(node, ListPeers).await?;
+            let peers = site.client.internal().ask(node, ListPeers).await?;
             let checkup = Checkup::look(&site.client, view, Purpose::Metrics).await;
             let own = if checkup.asked == Asked::All {
                 metrics::text(&metrics, cache, Some(&checkup.health()))
@@ -301,8 +308,9 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
         }
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
-    let text = text + &metrics::of_differences(site.client.ask(node, GetVerification).await?.differing.len());
-    let text = text + &metrics::of_load(&*site.client.ask(node, GetLoad).await?);
+    let text = text
+        + &metrics::of_differences(site.client.internal().ask(node, GetVerification).await?.differing.len());
+    let text = text + &metrics::of_load(&*site.client.internal().ask(node, GetLoad).await?);
     let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text + &certificate.unwrap_or_default()))
 }

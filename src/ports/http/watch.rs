@@ -42,14 +42,15 @@ pub(super) fn follow(
         bearer.check(Need::Read(name))?;
     }
     if let Some(name) = lock {
-        let changes = site.client.watch_lock(name.clone()).map(move |lock| holders(&name, lock));
+        let changes = site.client.internal().watch_lock(name.clone()).map(move |lock| holders(&name, lock));
         return Ok(stream_of(site, connection.lasting()?, changes.boxed()));
     }
     let watcher = |prefix: Option<Vec<u8>>| {
-        Watcher::new(site.client.of_all_kinds(), prefix.unwrap_or_default(), false).within(site.lists.clone())
+        Watcher::new(site.client.internal().of_all_kinds(), prefix.unwrap_or_default(), false)
+            .within(site.lists.clone())
     };
     let changes = if let Some(key) = key {
-        site.client.watch_any(key, true)
+        site.client.internal().watch_any(key, true)
     } else if let Ok(permit) = Arc::clone(&site.prefixes).try_acquire_owned() {
         holding(permit, watcher(prefix).into_any_changes())
     } else {

@@ -81,11 +81,11 @@ pub(super) async fn serve(
     let mut socket = BufferedSocket { input, writer, output: Vec::new() };
     let mut stopped = pin!(stop.cancelled());
     let mut lacks_memory_since = None;
-    let client = client.for_new_caller();
+    let client = client.internal().for_new_caller();
     session.describe();
-    session.tickets = client.rpc().access();
+    session.tickets = client.internal().rpc().access();
     while !session.ends && !session.bearer.as_ref().is_some_and(Bearer::is_revoked) {
-        let client = client.on_behalf_of(session.bearer.as_ref());
+        let client = client.internal().on_behalf_of(session.bearer.as_ref());
         let mut room = server.batch_sizes.room();
         let Some(wait) = batch.fill(&mut parser, &mut socket.input, &mut session, &mut room, &client).await
         else {
@@ -107,7 +107,7 @@ pub(super) async fn serve(
             session.end_selecting();
             socket.write_messages(&mut session).await?;
         }
-        room.finish(|| client.now());
+        room.finish(|| client.internal().now());
         match wait {
             Wait::Command(plan) => {
                 let store = PipelineStore::new(&client, &session.shared);
@@ -122,8 +122,12 @@ pub(super) async fn serve(
                 parser.release();
             }
             _ if has_run => {}
-            Wait::Memory => match client.now().since(*lacks_memory_since.get_or_insert(client.now())) {
-                waited if waited < client.deadline() => sleep(MEMORY_PAUSE).await,
+            Wait::Memory => match client
+                .internal()
+                .now()
+                .since(*lacks_memory_since.get_or_insert(client.internal().now()))
+            {
+                waited if waited < client.internal().deadline() => sleep(MEMORY_PAUSE).await,
                 _ => parser.refuse(no_memory()),
             },
             Wait::Input if socket.input.ended => return Ok(()),
@@ -219,7 +223,7 @@ impl Batch {
                         is_sending.then(|| *refill_until.get_or_insert_with(|| Instant::now() + REFILL));
                     match input.read_on(parser.expected(), until).await {
                         0 => break,
-                        bytes => room.grow(bytes, client.now()),
+                        bytes => room.grow(bytes, client.internal().now()),
                     }
                     continue;
                 }

@@ -139,8 +139,8 @@ impl Listener {
     }
 
     /// Answers clients from now on. Raises this process's soft limit of open files to the hard limit.
-    pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
-        self.start(&client.erased())
+    pub fn serve(self, client: &Client) -> Server {
+        self.start(&client.clone())
     }
 
     fn start(self, client: &Client) -> Server {
@@ -148,7 +148,7 @@ impl Listener {
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let client = client.with_deadline(self.timeout);
-        let stop_limit = client.deadline() * 2;
+        let stop_limit = client.internal().deadline() * 2;
         tasks.spawn(boxed(accept(self, client, stop.clone())));
         Server { address, stop, stop_limit, tasks }
     }

@@ -192,10 +192,10 @@ async fn contend(
                 lock(&side.results).acknowledged.insert(key);
             }
             if let Ok(guard) = client.lock("invoices").lease(LEASE).try_acquire().await {
-                let granted = client.now();
+                let granted = client.internal().now();
                 let until = granted + LEASE.mul_f64(2.0 * rng.random::<f64>());
-                while guard.is_held() && client.now() < until {
-                    side.note_holder(number, granted, client.now());
+                while guard.is_held() && client.internal().now() < until {
+                    side.note_holder(number, granted, client.internal().now());
                     sleep(5 * TICK).await;
                 }
                 // If the release fails, the lease ends.
@@ -297,7 +297,8 @@ impl Simulation {
             home,
             dials: Arc::new(Mutex::new(dials)),
         };
-        Client::new(links, rpc.clock(0), StdRng::from_rng(&mut self.world.rng)).erased()
+        roundtable_client::internal::client_over(links, rpc.clock(0), StdRng::from_rng(&mut self.world.rng))
+            .clone()
     }
 
     /// Starts a client within each member and one without a node, and lets them get to know their swarm.

@@ -60,8 +60,9 @@ fn unserved(error: impl std::fmt::Display) -> Violation {
 async fn hold(first: NodeId, rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
     let [holder, silent] = [(); 2].map(|()| {
         let links = DialledLinks { rpc: rpc.clone(), dialled: Arc::new(Mutex::new([first].into())) };
-        let client = Client::new(links, rpc.clock(0), StdRng::from_rng(&mut rng)).erased();
-        client.keep_view_current();
+        let client =
+            roundtable_client::internal::client_over(links, rpc.clock(0), StdRng::from_rng(&mut rng)).clone();
+        client.internal().keep_view_current();
         client
     });
     let guard = holder.lock("leader").acquire().await.map_err(unserved)?;

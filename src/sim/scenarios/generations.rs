@@ -92,8 +92,9 @@ impl Earlier {
         let claim = claim_of(name.as_bytes(), &owner.to_le_bytes());
         let (mode, wait, note) = (LockMode::Exclusive, 2 * LEASE, Vec::new());
         let terms = ClaimTerms { name: name.into(), claim, mode, lease, wait, note, is_own: false };
-        let token = client.claim(terms).await.map_err(failed)?.ok_or_else(|| failed("never granted"))?;
-        let now = client.now();
+        let token =
+            client.internal().claim(terms).await.map_err(failed)?.ok_or_else(|| failed("never granted"))?;
+        let now = client.internal().now();
         if let Some(holder) = self.holders.iter().find(|it| it.name == name && now < it.trusts_until) {
             return Err(Violation::new(
                 "a lock has one holder",
@@ -101,7 +102,7 @@ impl Earlier {
             ));
         }
         self.check_number(token.0)?;
-        client.renew_claim(name.as_bytes(), claim).await.map_err(failed)?;
+        client.internal().renew_claim(name.as_bytes(), claim).await.map_err(failed)?;
         Ok(Holder { name, token, trusts_until: now + lease })
     }
 }
@@ -228,6 +229,7 @@ fn stop_trusting(holders: &mut [Holder]) {
 async fn release(client: Client, owner: u64) -> Result<(), Violation> {
     for name in KNOWN {
         client
+            .internal()
             .release_claim(name.into(), claim_of(name.as_bytes(), &owner.to_le_bytes()))
             .await
             .map_err(failed)?;
@@ -244,7 +246,12 @@ pub(super) async fn back_up(client: Client) -> Result<Vec<u8>, Violation> {
 pub(super) async fn restore(client: Client, file: Vec<u8>) -> Result<(), Violation> {
     // A run must not depend on the wall clock.
     let mode = RestoreMode::Stranger { is_secret_given: false };
-    client.restore_as(&mut Cursor::new(file), mode, TimeOff::Ignored, |_| {}).await.map(drop).map_err(failed)
+    client
+        .internal()
+        .restore_as(&mut Cursor::new(file), mode, TimeOff::Ignored, |_| {})
+        .await
+        .map(drop)
+        .map_err(failed)
 }
 
 #[cfg(test)]
@@ -298,7 +305,7 @@ mod tests {
                         count += usize::from(guard.release().await.is_ok());
                     }
                 }
-                Ok((count, client.lock_delay().await.unwrap() > Duration::ZERO))
+                Ok((count, client.internal().lock_delay().await.unwrap() > Duration::ZERO))
             };
             run.with_client(count).unwrap()
         };

@@ -143,7 +143,7 @@ impl Storage for Unlimited {
 }
 
 async fn count(client: &Client, wanted: Wanted) -> Result<usize, ScanFailure> {
-    Ok(client.list_at_one_moment(&wanted, || Unlimited).await?.count())
+    Ok(client.internal().list_at_one_moment(&wanted, || Unlimited).await?.count())
 }
 
 /// Writes one of 20 keys, and checks that it waits only briefly.
@@ -197,7 +197,7 @@ fn with_older_leaders_only_a_listing_without_a_change_succeeds_and_the_others_na
             let other = Database::all().nth(1).unwrap().key("quiet/2");
             let put = logged::Change::Put { value: Vec::new(), ttl_ms: None, token: None };
             let part = Part { conditions: Vec::new(), changes: vec![(other, put)] };
-            client.write(Operation::Transact { part }).await.unwrap();
+            client.internal().write(Operation::Transact { part }).await.unwrap();
             assert_eq!(count(&client, Wanted::prefix(b"quiet/")).await, Ok(1));
             for failure in [busy, count(&client, everywhere()).await.unwrap_err()] {
                 assert!(failure.to_string().contains("upgrade finish"), "{failure}");

@@ -135,8 +135,8 @@ async fn run_clients(overload: Overload, rpc: SimulatedRpc, mut rng: StdRng) -> 
         guards.push(modest.lock(format!("lock{number}")).lease(LEASE).acquire().await.map_err(unserved)?);
     }
     let writer = GreedyWriter {
-        client: if overload.greed == Greed::Neighbour { modest.for_new_caller() } else { other },
-        map: Map::clone(&*modest.map().await.map_err(unserved)?),
+        client: if overload.greed == Greed::Neighbour { modest.internal().for_new_caller() } else { other },
+        map: Map::clone(&*modest.internal().map().await.map_err(unserved)?),
         until: rpc.now() + LASTS,
         overload,
         begun: AtomicU64::new(0),
@@ -164,12 +164,12 @@ async fn run_clients(overload: Overload, rpc: SimulatedRpc, mut rng: StdRng) -> 
 /// Writes small values one after the other. Returns the longest time that one took.
 async fn write_modestly(client: &Client, until: Timestamp) -> Result<Duration, Violation> {
     let mut slowest = Duration::ZERO;
-    for number in (0..).take_while(|_| client.now() < until) {
-        let began = client.now();
+    for number in (0..).take_while(|_| client.internal().now() < until) {
+        let began = client.internal().now();
         // The smaller go direct, and the larger through the send window.
         let value = vec![0; [1, 5000][number % 2]];
         client.put(format!("modest{number}"), value).await.map_err(unserved)?;
-        slowest = slowest.max(client.now().since(began));
+        slowest = slowest.max(client.internal().now().since(began));
         sleep(FAST).await;
     }
     Ok(slowest)
@@ -188,7 +188,7 @@ struct GreedyWriter {
 impl GreedyWriter {
     /// One of its loops.
     async fn run(&self) {
-        while self.client.now() < self.until {
+        while self.client.internal().now() < self.until {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
             let (key, value) =
                 (format!("greedy{}", number % 64).into_bytes(), vec![0; self.overload.value_bytes]);
@@ -197,7 +197,10 @@ impl GreedyWriter {
             } else {
                 self.client.put(key, value).await.is_ok()
             };
-            self.written.fetch_add((is_written && self.client.now() < self.until).into(), Ordering::Relaxed);
+            self.written.fetch_add(
+                (is_written && self.client.internal().now() < self.until).into(),
+                Ordering::Relaxed,
+            );
         }
     }
 
@@ -209,8 +212,8 @@ impl GreedyWriter {
         let origin = Origin { session: SessionId(1), sequence, settled_below: 0 };
         let operation = Operation::Put { key, value, ttl_ms: None };
         let request = Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false };
-        while self.client.now() < self.until {
-            match self.client.rpc().call(leader, request.clone(), timeout).await {
+        while self.client.internal().now() < self.until {
+            match self.client.internal().rpc().call(leader, request.clone(), timeout).await {
                 Ok(Response::Reply(_)) => return true,
                 Ok(_) => sleep(Duration::from_millis(200)).await,
                 Err(_) => {}
@@ -287,7 +290,7 @@ mod tests {
             let client = run.library.client(&mut run.world);
             let versions = run.run_task(boxed(async move {
                 let first = client.put("key", "first").await.unwrap();
-                let map = client.map().await.unwrap();
+                let map = client.internal().map().await.unwrap();
                 let target = map.partition_of(b"key");
                 let (swarm, partition) = (target.swarm, target.span.id());
                 let origin = Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
@@ -296,7 +299,8 @@ mod tests {
                     Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false };
                 let leader = map.leaders[partition.0 as usize].unwrap();
                 let answers =
-                    join_all((0..20).map(|_| client.rpc().call(leader, request.clone(), LASTS))).await;
+                    join_all((0..20).map(|_| client.internal().rpc().call(leader, request.clone(), LASTS)))
+                        .await;
                 let Ok(Response::Reply(Reply::Written { version })) = answers[0] else {
                     panic!("{answers:?}")
                 };
@@ -324,7 +328,7 @@ mod tests {
             let guard = modest.lock("lock").lease(Duration::from_millis(500)).acquire().await.unwrap();
             let pairs = (0..KEYS).map(|number| (format!("many/{number}"), vec![0; 1000]));
             let many = async { [bulk.put_many(pairs).await, bulk.delete_prefix("many/").await] };
-            let until = modest.now() + Duration::from_secs(4);
+            let until = modest.internal().now() + Duration::from_secs(4);
             let (counts, slowest) = futures::join!(many, write_modestly(&modest, until));
             Ok((counts, slowest.unwrap(), guard.is_held()))
         }));
@@ -345,7 +349,7 @@ mod tests {
         let client = run.library.client(&mut run.world);
         let failures = run.run_task(boxed(async move {
             let mut failures = Vec::new();
-            for client in [client.for_bulk(), client] {
+            for client in [client.internal().for_bulk(), client] {
                 let writes = join_all((0..200).map(|number| client.put([number], vec![0; 100_000]))).await;
                 failures.push(writes.into_iter().filter_map(Result::err).collect::<Vec<_>>());
             }

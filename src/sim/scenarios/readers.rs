@@ -124,10 +124,13 @@ async fn read(
     let (mut seen, mut after, mut has_begun) = (BTreeSet::new(), None, false);
     while !end.is_cancelled() {
         let answer = match &query {
-            Some(query) => client.read_at(partition, query.clone()).await.ok(),
-            None => {
-                client.wait_at(partition, Watch::Prefix { prefix: Vec::new(), after }).await.ok().flatten()
-            }
+            Some(query) => client.internal().read_at(partition, query.clone()).await.ok(),
+            None => client
+                .internal()
+                .wait_at(partition, Watch::Prefix { prefix: Vec::new(), after })
+                .await
+                .ok()
+                .flatten(),
         };
         let mut is_whole = true;
         if let Some(Answer::Changes { position, changes }) = &answer {
@@ -145,7 +148,8 @@ async fn read(
 /// Creates and deletes keys in pieces, while others read them in every way. Returns the number of commits.
 async fn staging(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
     let client = rpc.client(&mut rng).0.with_deadline(SECOND);
-    let (view, mut keys, mut readers) = (client.known_view().await.unwrap(), Keys::new(), Vec::new());
+    let (view, mut keys, mut readers) =
+        (client.internal().known_view().await.unwrap(), Keys::new(), Vec::new());
     for name in (10..40).map(|number| format!("k{number}")) {
         keys.entry(view.partition_of(name.as_bytes())).or_default().push(name.into());
     }
@@ -202,8 +206,9 @@ async fn sharing(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
     let feeds = Arc::new(ChangeFeeds::new(&client));
     let copies = ["", "a", "a", "a1", "b"].map(|prefix| (prefix, Mutex::default()));
     let budget = ListBudget::of_port();
-    let watcher =
-        |prefix: &str| Watcher::new(client.of_all_kinds(), prefix.into(), false).within(budget.clone());
+    let watcher = |prefix: &str| {
+        Watcher::new(client.internal().of_all_kinds(), prefix.into(), false).within(budget.clone())
+    };
     let watches = copies.iter().map(|(prefix, copy)| follow(watcher(prefix).sharing(&feeds), copy));
     let writer = async {
         let (mut contents, mut round, mut is_last) = (Contents::new(), 0_u64, false);

@@ -155,14 +155,19 @@ impl Simulation {
         self.run_task(boxed(put_at_once(writer, count, value_bytes)))?;
         let link =
             Downlink { rpc: self.library.rpc(), state: Arc::new(Mutex::new((paths[0], Timestamp::ZERO))) };
-        let client = Client::new(link.clone(), link.rpc.clock(0), StdRng::from_rng(&mut self.world.rng));
-        let client = client.erased().with_deadline(DEADLINE);
+        let client = roundtable_client::internal::client_over(
+            link.clone(),
+            link.rpc.clock(0),
+            StdRng::from_rng(&mut self.world.rng),
+        );
+        let client = client.clone().with_deadline(DEADLINE);
         let needs_ms =
             paths.map(|it| 2000 * BYTES as u64 / it.bytes_per_second + 15 * (it.round_trip_ms + 10));
         let limit = Duration::from_millis(needs_ms[0].max(needs_ms[1]));
         self.run_task(boxed(async move {
-            let export =
-                client.list_keys(b"key", ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
+            let export = client
+                .internal()
+                .list_keys(b"key", ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
             let watch =
                 client.watch("key").try_take_while(|it| std::future::ready(Ok(*it != KeyChange::Listed)));
             for (name, keys) in

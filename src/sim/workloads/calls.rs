@@ -114,10 +114,9 @@ impl Calls {
 
     fn start(&mut self, world: &mut World, library: &mut Library) {
         for call in self.unstarted.drain(..) {
-            let client = self
-                .clients
-                .entry(call.anchor)
-                .or_insert_with(|| library.rpc().beside(call.anchor).client(&mut world.rng).0.of_all_kinds());
+            let client = self.clients.entry(call.anchor).or_insert_with(|| {
+                library.rpc().beside(call.anchor).client(&mut world.rng).0.internal().of_all_kinds()
+            });
             let (client, ended) = (client.clone(), Arc::clone(&self.ended));
             let task = async move {
                 let (number, span) = (call.number, call.span);
@@ -132,20 +131,23 @@ impl Calls {
 
 impl Call {
     async fn run(self, client: &Client) -> Result<Done, Error> {
-        let view = client.known_view().await?;
+        let view = client.internal().known_view().await?;
         let partition = self.span.map(|span| PartitionRef { swarm: view.swarm, span });
         Ok(match (self.ask, partition) {
-            (Ask::Write(operation), None) => Done::Reply(client.write(operation).await?),
+            (Ask::Write(operation), None) => Done::Reply(client.internal().write(operation).await?),
             (Ask::Write(operation), Some(partition)) => {
-                Done::Reply(client.write_at(partition, holder_of(self.number), operation).await?)
+                Done::Reply(client.internal().write_at(partition, holder_of(self.number), operation).await?)
             }
-            (Ask::Read(query), None) => Done::Answer(client.read(query).await?),
-            (Ask::Read(query), Some(partition)) => Done::Answer(client.read_at(partition, query).await?),
+            (Ask::Read(query), None) => Done::Answer(client.internal().read(query).await?),
+            (Ask::Read(query), Some(partition)) => {
+                Done::Answer(client.internal().read_at(partition, query).await?)
+            }
             (Ask::Wait(watch, wait), partition) => {
                 let partition =
                     partition.unwrap_or_else(|| view.partition_of(watch.key().unwrap_or_default()));
                 client
                     .with_deadline(wait)
+                    .internal()
                     .wait_at(partition, watch)
                     .await?
                     .map_or(Done::Unchanged, Done::Answer)

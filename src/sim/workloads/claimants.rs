@@ -36,7 +36,12 @@ const LAG: Duration = Duration::from_millis(150);
 pub(crate) async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
     let counter = if rng.random() { "{claimed}/sections" } else { "claimed/sections" };
     let claimant = |process| {
-        let slow = Client::new(SlowLink(rpc.beside(None)), rpc.clock(0), StdRng::from_rng(&mut rng)).erased();
+        let slow = roundtable_client::internal::client_over(
+            SlowLink(rpc.beside(None)),
+            rpc.clock(0),
+            StdRng::from_rng(&mut rng),
+        )
+        .clone();
         Claimant { slow, client: rpc.client(&mut rng).0, counter }.run(
             process,
             StdRng::from_rng(&mut rng),
@@ -64,20 +69,20 @@ impl Claimant {
             let claim = claim_of(LOCK, &request.note());
             let (name, mode, note) = (LOCK.to_vec(), LockMode::Exclusive, Vec::new());
             let terms = ClaimTerms { name, claim, mode, lease: LEASE, wait: 2 * LEASE, note, is_own: false };
-            let first = self.slow.claim(ClaimTerms { wait: LAG / 3, ..terms.clone() });
+            let first = self.slow.internal().claim(ClaimTerms { wait: LAG / 3, ..terms.clone() });
             let stay =
                 if rng.random_bool(0.15) { LEASE + 2 * LAG } else { rng.random_range(2 * LAG..4 * LAG) };
             sections.extend(tokio::join!(biased; first, self.section(request, terms, stay)).1);
-            drop(self.client.release_claim(LOCK.to_vec(), claim).await);
+            drop(self.client.internal().release_claim(LOCK.to_vec(), claim).await);
             sleep(rng.random_range(Duration::ZERO..LAG)).await;
         }
         sections
     }
 
     async fn section(&self, request: LockRequest, terms: ClaimTerms, stay: Duration) -> Option<Section> {
-        let now = || self.client.now().since(Timestamp::ZERO);
+        let now = || self.client.internal().now().since(Timestamp::ZERO);
         let asked = now();
-        let token = self.client.claim(terms).await.ok()??;
+        let token = self.client.internal().claim(terms).await.ok()??;
         let (granted, held) = (now(), self.client.holding(LOCK, token));
         let entered = held.increment(self.counter, 1).await;
         sleep(stay).await;

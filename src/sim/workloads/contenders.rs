@@ -57,7 +57,12 @@ impl Contenders {
         let contend = |process| {
             let link =
                 WatchedLink { rpc: rpc.beside(anchor.filter(|_| process == 0)), claims: Arc::default() };
-            let client = Client::new(link.clone(), rpc.clock(0), StdRng::from_rng(&mut rng)).erased();
+            let client = roundtable_client::internal::client_over(
+                link.clone(),
+                rpc.clock(0),
+                StdRng::from_rng(&mut rng),
+            )
+            .clone();
             let (rng, lane) = (StdRng::from_rng(&mut rng), process % LOCKS);
             Contender { all: self.clone(), client, link, rng, process, lane }.run(closing.clone())
         };
@@ -168,7 +173,7 @@ impl Contender {
     }
 
     fn now(&self) -> Duration {
-        self.client.now().since(Timestamp::ZERO)
+        self.client.internal().now().since(Timestamp::ZERO)
     }
 }
 

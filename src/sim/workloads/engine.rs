@@ -120,7 +120,7 @@ impl Teller {
         while !closing.is_cancelled() {
             let polls =
                 if self.rng.random_bool(0.3) { self.rng.random_range(1..=MAX_POLLS) } else { u32::MAX };
-            match self.transfer(polls, self.client.deadline() + CLEANUP).await? {
+            match self.transfer(polls, self.client.internal().deadline() + CLEANUP).await? {
                 Some(Ok(())) => committed += 1,
                 Some(Err(error)) if !is_stormy => {
                     return Err(Violation::new("nothing starves", error.to_string()));
@@ -173,7 +173,7 @@ impl Simulation {
         let cancel_each = async move {
             for polls in 1..=MAX_POLLS {
                 // A conflict at its first key makes it take leases.
-                hasty.client.note_contended(hasty.counter.as_bytes());
+                hasty.client.internal().note_contended(hasty.counter.as_bytes());
                 hasty.transfer(polls, AFTER_CANCEL).await?;
                 if let Some(Err(error)) = next.transfer(u32::MAX, AFTER_CANCEL).await? {
                     return Err(Violation::new("nothing starves", error.to_string()));

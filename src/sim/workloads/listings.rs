@@ -107,7 +107,7 @@ impl Board {
                 Operation::Put { key: key.into(), value: Vec::new(), ttl_ms: Some(rng.random_range(1..500)) }
             };
             // No listing is checked against these writes.
-            drop(client.write(operation).await);
+            drop(client.internal().write(operation).await);
         }
     }
 
@@ -134,7 +134,7 @@ impl Board {
         name: Name,
         stages: bool,
     ) -> Result<Option<Observed>, Error> {
-        let (began, view) = (self.now(), client.known_view().await?);
+        let (began, view) = (self.now(), client.internal().known_view().await?);
         let (mut reads, mut heads, mut writes) = (BTreeMap::new(), Vec::new(), Vec::new());
         for job in jobs {
             let head = format!("head/{}{job}", self.prefix);
@@ -190,7 +190,10 @@ impl Board {
             rng: Arc::new(StdRng::from_rng(&mut rng).into()),
         };
         // Its plain scans would be stale.
-        let client = Client::new(link, self.rpc.clock(0), StdRng::from_rng(&mut rng)).erased().stale();
+        let client =
+            roundtable_client::internal::client_over(link, self.rpc.clock(0), StdRng::from_rng(&mut rng))
+                .clone()
+                .stale();
         let mut listings = 0;
         while self.pause(&mut rng, MAX_PAUSE_MS / 6).await {
             let began = self.now();

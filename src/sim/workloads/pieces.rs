@@ -14,15 +14,20 @@ pub(crate) async fn commit_in_pieces(
     random: u64,
 ) -> Option<()> {
     let home = PartitionRef { swarm, span: Coordinator::home_of(&parts)? };
-    let Ok(Answer::HomeClock(clock)) = client.read_at(home, Query::HomeClock).await else { return None };
+    let Ok(Answer::HomeClock(clock)) = client.internal().read_at(home, Query::HomeClock).await else {
+        return None;
+    };
     let expiry = PartitionTime(clock.time.0 + 10_000);
     let id = TransactionId { expiry, home: home.span.id(), generation: clock.generation, random };
     let mut coordinator = Coordinator::staged(id, home.span, parts, pieces).expect("the parts are small");
-    let write =
-        async |span, operation| match client.write_at(PartitionRef { span, ..home }, 0, operation).await {
-            Ok(Reply::Transaction(reply)) => Some(reply),
-            _ => None,
-        };
+    let write = async |span, operation| match client
+        .internal()
+        .write_at(PartitionRef { span, ..home }, 0, operation)
+        .await
+    {
+        Ok(Reply::Transaction(reply)) => Some(reply),
+        _ => None,
+    };
     loop {
         for (span, operation) in coordinator.prepares() {
             match write(span, operation).await.map(|reply| coordinator.prepared(span, reply)) {

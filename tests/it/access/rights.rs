@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use roundtable::{
-    Client, Condition, Connection, DatasetError, Error, Format, MAX_DEADLINE, Net, Node, NodeEvent,
-    PartitionId, Rights, Rpc, SessionId, StartError, Ticket, TransactionError, Version,
+    Client, Condition, Connection, DatasetError, Error, Format, MAX_DEADLINE, Node, NodeEvent, PartitionId,
+    Rights, SessionId, StartError, Ticket, TransactionError, Version,
 };
 use roundtable_core::access::AccessList;
 use roundtable_net::Role;
+use roundtable_net::{Net, Rpc};
 use roundtable_state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
 use roundtable_wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
@@ -35,7 +36,7 @@ async fn revoke(node: &Node, ticket: &Ticket) {
 }
 
 /// A client that claims all rights, whatever its ticket allows.
-async fn bearer(ticket: &Ticket) -> Client<Net> {
+async fn bearer(ticket: &Ticket) -> Client {
     let (forged, elsewhere) = (Ticket { rights: Rights::Member, ..ticket.clone() }, machine());
     let connection =
         Connection::builder().runtime_directory(elsewhere.path().join("run")).timeout(MAX_DEADLINE);

@@ -282,7 +282,7 @@ async fn a_node_reports_that_its_block_store_is_full() {
 }
 
 async fn checkup(node: &Node) -> Checkup {
-    let client = client_of(node).erased();
+    let client = client_of(node);
     Checkup::look(&client, client.view().await.unwrap(), Purpose::Members).await
 }
 
@@ -291,7 +291,7 @@ async fn checkup(node: &Node) -> Checkup {
 async fn a_node_with_the_only_copies_may_not_stop_until_another_has_room_for_them() {
     let (machine, disks) = (machine(), Disks::new());
     let first = durable(&machine, &disks, 1).await.remove(0);
-    let client = client_of(&first).erased();
+    let client = client_of(&first);
     let blocks = put(&client, "words", &lines(3 << 20, 10)).await.blocks as usize;
     let full = |number| start(on(&machine).data_dir(disks.of(number)).block_budget(0));
     let (second, third) = (full(1).await, full(2).await);
@@ -326,7 +326,7 @@ async fn a_node_with_the_only_copies_may_not_stop_until_another_has_room_for_the
 async fn a_new_node_is_ready_only_with_its_blocks_and_writes_keep_the_verdict() {
     let (machine, disks) = (machine(), Disks::new());
     let mut nodes = durable(&machine, &disks, 2).await;
-    let client = client_of(&nodes[0]).erased();
+    let client = client_of(&nodes[0]);
     let blocks = put(&client, "words", &lines(40 << 20, 11)).await.blocks as usize;
     nodes.push(start(on(&machine).data_dir(disks.of(2))).await);
     let is_ready = async || readiness(&client, &client.status(nodes[2].id()).await.unwrap()).await.is_ok();

@@ -8,8 +8,9 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use roundtable::{
     Connection, DatasetError, Format, Job, JobError, JobStage, Limits, NodeBuilder, Program, ProgramError,
-    ProgramSite as Site, Rpc, StartError, WorkError, sum,
+    ProgramSite as Site, StartError, WorkError, sum,
 };
+use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};
@@ -18,7 +19,7 @@ use crate::fixtures::swarm::{client_of, machine, on, settled, start, within};
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-async fn collect<R: Rpc>(job: Job<R>) -> Vec<String> {
+async fn collect(job: Job) -> Vec<String> {
     let (records, _) = within("the job", job.collect(|_| {})).await.unwrap();
     let mut records: Vec<String> =
         records.into_iter().map(|record| String::from_utf8(record).unwrap()).collect();
@@ -201,7 +202,7 @@ async fn a_programs_errors_are_reported_and_harm_no_node() {
     data.extend_from_slice(b"bad\n");
     put(&client, "lines", &data).await;
     let blocks = client.dataset("lines").info().await.unwrap().unwrap().summary.blocks;
-    let fails = async |job: Job<_>| match within("fails", job.output("output").run(|_| {})).await {
+    let fails = async |job: Job| match within("fails", job.output("output").run(|_| {})).await {
         Err(JobError::Task { attempts: 2, error: WorkError::Program { site, error } }) => (site, error),
         other => panic!("{other:?}"),
     };

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::{Limits, Rights, Rpc, WorkError};
+use roundtable::{Limits, Rights, WorkError};
 use roundtable_core::id::JobId;
 use roundtable_net::Role;
+use roundtable_net::Rpc;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
 use roundtable_wire::{Callers, CommandCall, Refusal, Request, Response, WorkRequest, WorkResponse};

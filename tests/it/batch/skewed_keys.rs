@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use roundtable::{Format, MIN_JOB_MEMORY, Node, Order, Program, Rpc, SortKey as Key};
+use roundtable::{Format, MIN_JOB_MEMORY, Node, Order, Program, SortKey as Key};
+use roundtable_net::Rpc;
 use roundtable_wire::RANGE_BLOCKS;
 use tempfile::TempDir;
 
@@ -114,10 +115,10 @@ async fn five(machine: &Machine, disks: &TempDir) -> Vec<Node> {
 }
 
 /// Checks that no node held more than twice its share of runs and of the output; returns the bytes of each range.
-async fn check_shares<R: Rpc>(
+async fn check_shares(
     nodes: &[Node],
     disks: &TempDir,
-    client: &roundtable::Client<R>,
+    client: &roundtable::Client,
     (output, runs): (&str, Vec<u64>),
 ) -> Vec<u64> {
     let share = (DATA_BYTES / NODES) as u64;

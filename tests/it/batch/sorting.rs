@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use roundtable::{
-    Client, Connection, DatasetError, Format, Node, Order, Rpc, SortError, SortKey as Key, SortStage,
+    Client, Connection, DatasetError, Format, Node, Order, SortError, SortKey as Key, SortStage,
 };
+use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::program::Machine;
@@ -16,7 +17,7 @@ async fn three(machine: &Machine) -> Vec<Node> {
     start_settled(3, |_| on(machine).replace_after(Duration::from_secs(1))).await
 }
 
-async fn sort<R: Rpc>(client: &Client<R>, input: &str, output: &str, order: Order) -> Vec<u8> {
+async fn sort(client: &Client, input: &str, output: &str, order: Order) -> Vec<u8> {
     let sort = client.sort(input, output, order);
     within("sort", sort.run(|_| {})).await.unwrap();
     within("get", get(client, output)).await.unwrap()

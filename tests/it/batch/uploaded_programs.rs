@@ -3,9 +3,10 @@
 
 use futures::TryStreamExt;
 use roundtable::{
-    Connection, Format, Job, JobError, Limits, Node, ProgramError, ProgramRef, ProgramSite as Site, Rpc,
+    Connection, Format, Job, JobError, Limits, Node, ProgramError, ProgramRef, ProgramSite as Site,
     UploadError, WorkError,
 };
+use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};
@@ -28,7 +29,7 @@ async fn an_uploaded_program_gives_the_results_of_native_functions() {
     assert_eq!(client_of(&nodes[1]).upload(WORD_COUNT.to_vec()).await.unwrap(), program);
 
     // The same tasks combine the same pairs.
-    let over_text = |job: Job<_>| job.input("text").records_per_task(20_000.try_into().unwrap());
+    let over_text = |job: Job| job.input("text").records_per_task(20_000.try_into().unwrap());
     let native = run(over_text(client.job("word-count")).output("native")).await;
     let uploaded = |output: &str| over_text(client.job_of(program.clone())).output(output);
     // Two jobs at the same time: each node compiles the program once.
@@ -48,7 +49,7 @@ async fn an_uploaded_program_gives_the_results_of_native_functions() {
 }
 
 /// The failure of a job with a bad program, after it was tried on both nodes.
-async fn failure<R: Rpc>(job: Job<R>, limits: Limits) -> (Site, ProgramError, String) {
+async fn failure(job: Job, limits: Limits) -> (Site, ProgramError, String) {
     let job = job.input("lines").output("output").limits(limits);
     match within("the job fails", job.run(|_| {})).await {
         Err(JobError::Task { attempts: 2, error: WorkError::Program { site, error } }) => {
@@ -156,8 +157,8 @@ async fn an_invalid_program_runs_on_no_node() {
 
 /// Writes a component as [`Client::upload`](roundtable::Client::upload) does, but unchecked; under the name of
 /// the component `named`, if that is given.
-async fn put_program<R: Rpc>(
-    client: &roundtable::Client<R>,
+async fn put_program(
+    client: &roundtable::Client,
     component: &[u8],
     named: Option<&[u8]>,
 ) -> ([u8; 32], String) {

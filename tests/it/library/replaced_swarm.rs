@@ -38,7 +38,7 @@ impl Site {
     }
 
     fn client(&self) -> Client {
-        client_of(&self.connection).into()
+        client_of(&self.connection)
     }
 
     async fn replace_swarm(&mut self) {
@@ -72,7 +72,7 @@ async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
     site.replace_swarm().await;
     stays_out(&client).await;
     stays_out(&site.client()).await;
-    let admin = client_of(&site.node).erased();
+    let admin = client_of(&site.node);
     admin.take_over(&mut backup(&admin).await, drop).await.unwrap();
     stays_out(&client).await;
 
@@ -141,7 +141,7 @@ async fn a_lost_lock_holder_writes_nothing_although_the_new_swarm_has_granted_it
     assert_eq!(client.get("{till}/cash").await, Ok(None));
     assert!(!old.is_held());
     // Shared holders take one token after the other.
-    let (other, mut holders) = (client_of(&site.node).erased(), Vec::new());
+    let (other, mut holders) = (client_of(&site.node), Vec::new());
     while holders.last().is_none_or(|last: &LockGuard| last.token() < old.token()) {
         holders.push(other.rw_lock("{till}").lease(LEASE).read().await.unwrap());
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use roundtable::{Client, Error, LockError, LockGuard, Node, NodeId, Rpc};
+use roundtable::{Client, Error, LockError, LockGuard, Node, NodeId};
+use roundtable_net::Rpc;
 use roundtable_ring::{PartitionCount, RingPosition};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ const LEASE: Duration = Duration::from_secs(2);
 const CONTENDERS: usize = 8;
 
 /// The leader of a name's partition.
-async fn leader_of<R: Rpc>(client: &Client<R>, name: &str) -> NodeId {
+async fn leader_of(client: &Client, name: &str) -> NodeId {
     let find = async {
         loop {
             if let Ok(view) = client.view().await {
@@ -53,7 +54,7 @@ impl Contest {
 }
 
 /// Takes the lock again and again, until told to stop.
-async fn contend<R: Rpc>(mut contender: Contender<R>, contest: Arc<Contest>, begun: Instant) -> Vec<Section> {
+async fn contend(mut contender: Contender, contest: Arc<Contest>, begun: Instant) -> Vec<Section> {
     let mut sections = Vec::new();
     while !contest.stop.load(Ordering::Relaxed) {
         match contender.section(std::future::ready(()), || begun.elapsed()).await {
@@ -190,7 +191,7 @@ async fn many_locks_are_renewed_together_also_while_partitions_move() {
     nodes.push(start(on(&machine)).await);
     settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
     within("the second leaves", nodes.remove(1).leave()).await;
-    let end = |guard: &LockGuard<_>| Instant::now() + guard.remaining();
+    let end = |guard: &LockGuard| Instant::now() + guard.remaining();
     let ends: Vec<_> = guards.iter().map(end).collect();
     for (guard, before) in guards.into_iter().zip(ends) {
         let renewed = async {

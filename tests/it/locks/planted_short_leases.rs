@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use roundtable::{Client, NodeId, Rpc, SwarmId, SwarmView};
+use roundtable::{Client, NodeId, SwarmId, SwarmView};
 use roundtable_core::time::Timestamp;
+use roundtable_net::Rpc;
 use roundtable_ring::Growth;
 use roundtable_state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
 use roundtable_wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
@@ -66,10 +67,10 @@ impl Leader {
         }
     }
 
-    fn client(&self, seed: u64) -> Client<Self> {
+    fn client(&self, seed: u64) -> Client {
         let start = Instant::now();
         let clock = move || Timestamp::ZERO + start.elapsed();
-        Client::new(self.clone(), Arc::new(clock), StdRng::seed_from_u64(seed))
+        roundtable_client::internal::client_over(self.clone(), Arc::new(clock), StdRng::seed_from_u64(seed))
     }
 }
 

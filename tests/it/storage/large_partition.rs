@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use roundtable::{Client, Rpc};
+use roundtable::Client;
+use roundtable_net::Rpc;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::fixtures::swarm::{client_of, machine, on, settled, start, within};
@@ -27,7 +28,7 @@ struct Watcher {
 
 impl Watcher {
     #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
-    fn start<R: Rpc>(client: Client<R>) -> Self {
+    fn start(client: Client) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let task = tokio::spawn(async move {

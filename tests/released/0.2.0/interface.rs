@@ -1,10 +1,10 @@
-//! Written by `.ci/interface`. It never changes.
+//! Written by `.ci/interface`. Only the upgrade steps of the changelog change it.
 
 #![allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated")]
 
 fn is_send<T: Send>(it: T) -> T { it }
 
-const _: () = { use roundtable::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, backups, channels, collections, computing, datasets, docs, hangup_signal, http, keys, locks, members, nodes, redis, registry, shards, shutdown_signal, sum, swarm, tickets, tls, transactions, transport}; };
+const _: () = { use roundtable::{AccessChanged, AddressError, AllValues, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, backups, channels, collections, computing, datasets, docs, hangup_signal, http, keys, locks, members, nodes, redis, registry, shards, shutdown_signal, sum, swarm, tickets, tls, transactions}; };
 const _: () = { use roundtable::backups::{BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets}; };
 const _: () = { use roundtable::channels::{Message, Subscription, SubscriptionBuilder}; };
 const _: () = { use roundtable::collections::{Database, Hash, List, Set, SortedSet, Take}; };
@@ -23,105 +23,103 @@ const _: () = { use roundtable::swarm::{GrowError, KeyPlacement, KeyRule, Level,
 const _: () = { use roundtable::tickets::{AccessChanged, Grant, Hidden, Invitation, InvitationState, Rights, Secret, SecretError, Ticket, TicketError, TicketId}; };
 const _: () = { use roundtable::tls::{Certificate, CertificateError}; };
 const _: () = { use roundtable::transactions::{Attempt, AttemptValues, Change, Committed, Condition, Transaction, TransactionError}; };
-const _: () = { use roundtable::transport::{AnyRpc, Erasable, Net, NodeRpc, Rpc}; };
 const _: () = { use roundtable_cli::{log, run}; };
-const _: () = { use roundtable_client::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
-const _: () = { use roundtable_node::{AccessChanged, AddressError, AllValues, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_PARTITIONS, DEFAULT_SWARM, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Erasable, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_SWARM_NAME_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, Net, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeRpc, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, REPLICAS, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, Rpc, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
+const _: () = { use roundtable_client::{AccessChanged, AddressError, AllValues, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, NetError, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RESTORE_LEAP, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
+const _: () = { use roundtable_node::{AccessChanged, AddressError, AllValues, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BlockInfo, BlockRecords, BlockRefusal, BulkError, CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, ConnectError, Connection, ConnectionBuilder, Contents, CutError, DEFAULT_DEADLINE, DEFAULT_JOB_MEMORY, DEFAULT_LEASE, DEFAULT_PARTITIONS, DEFAULT_SWARM, DEFAULT_TIMEOUT, DataError, DataFileError, Database, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Election, Entries, Entry, Error, FailedRecord, FencingToken, FileError, Format, Grant, GrowError, Hash, Held, HeldValues, Hidden, IntoBytes, IntoPair, Invitation, InvitationState, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, KeyPlacement, KeyRule, Kind, LabelError, Labels, Leader, Leadership, Level, LimitError, Limits, List, LoadProgress, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_KEY_BYTES, MAX_LABELS_BYTES, MAX_SWARM_NAME_BYTES, MAX_VALUE_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, MemberEvent, MemberEvents, MemberInfo, MemberState, MemberView, Members, MemoryStatus, Message, Mirror, MirrorBuilder, MirrorChange, NetError, Node, NodeBuilder, NodeEvent, NodeId, NodeProgram, NodeStatus, OpenError, Order, Outcome, Owner, PairSink, ParseIdError, PartitionCountError, PartitionId, PartitionStatus, PoolMember, Presence, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, REPLICAS, RESTORE_LEAP, Reach, RecordError, RecordSink, RecoveryError, RecoveryReport, Registration, RegistrationBuilder, ReplicaCount, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, Rights, RwLock, ScanError, SealedDataset, Secret, SecretError, Semaphore, Serve, SessionId, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, SortedSet, StartError, StorageStatus, StoreError, Subscription, SubscriptionBuilder, SwarmId, SwarmRecovery, SwarmState, SwarmView, Take, TestSwarm, Ticket, TicketError, TicketId, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, UploadError, Value, Values, Version, WorkError, ZoneError, hangup_signal, shutdown_signal, sum}; };
 const _: () = { use roundtable_ports::{http, redis, tls}; };
 const _: () = { use roundtable_ports::http::{Access, Address, BindError, DEFAULT_PORT, Listener, Server, Token}; };
 const _: () = { use roundtable_ports::redis::{Address, BindError, DEFAULT_PORT, DEFAULT_TIMEOUT, Listener, Password, Server}; };
 const _: () = { use roundtable_ports::tls::{Certificate, CertificateError}; };
 
 const _: () = {
-    async fn get<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client<R>>::get(this, key)).await }
-    async fn get_stale<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client<R>>::get_stale(this, key)).await }
-    async fn put<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::put(this, key, value)).await }
-    async fn put_with_ttl<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::put_with_ttl(this, key, value, ttl)).await }
-    async fn delete<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<bool, roundtable::Error> { is_send(<roundtable::Client<R>>::delete(this, key)).await }
-    async fn compare_and_swap<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, expected: Option<roundtable::keys::Version>, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::compare_and_swap(this, key, expected, value)).await }
-    async fn compare_and_swap_with_ttl<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, expected: Option<roundtable::keys::Version>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::compare_and_swap_with_ttl(this, key, expected, value, ttl)).await }
-    async fn compare_and_replace<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, expected: roundtable::keys::Version, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::compare_and_replace(this, key, expected, value)).await }
-    async fn compare_and_delete<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, expected: roundtable::keys::Version) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::compare_and_delete(this, key, expected)).await }
-    async fn increment<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, by: i64) -> Result<i64, roundtable::Error> { is_send(<roundtable::Client<R>>::increment(this, key, by)).await }
-    async fn expire<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, ttl: Option<std::time::Duration>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::expire(this, key, ttl)).await }
-    fn scan<R: roundtable::transport::Rpc, P>(this: &roundtable::Client<R>, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::keys::Entries { <roundtable::Client<R>>::scan(this, prefix) }
-    fn scan_after<R: roundtable::transport::Rpc, P, A>(this: &roundtable::Client<R>, prefix: impl roundtable::keys::IntoBytes<P>, after: impl roundtable::keys::IntoBytes<A>) -> roundtable::keys::Entries { <roundtable::Client<R>>::scan_after(this, prefix, after) }
-    async fn wait_for_change<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, seen: Option<roundtable::keys::Version>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client<R>>::wait_for_change(this, key, seen)).await }
-    async fn scan_atomic<R: roundtable::transport::Rpc, P>(this: &roundtable::Client<R>, prefix: impl Send + roundtable::keys::IntoBytes<P>) -> Result<Vec<(Vec<u8>, roundtable::keys::Entry)>, roundtable::keys::ScanError> { is_send(<roundtable::Client<R>>::scan_atomic(this, prefix)).await }
-    fn watch<R: roundtable::transport::Rpc, P>(this: &roundtable::Client<R>, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::keys::Changes { <roundtable::Client<R>>::watch(this, prefix) }
-    fn watch_key<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::keys::Changes { <roundtable::Client<R>>::watch_key(this, key) }
-    fn put_many<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, pairs: impl std::iter::IntoIterator<Item: roundtable::keys::IntoPair<K, V>, IntoIter: Send>) -> impl std::future::Future<Output = Result<u64, roundtable::keys::BulkError>> + Send { <roundtable::Client<R>>::put_many(this, pairs) }
-    fn put_many_with_ttl<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, pairs: impl std::iter::IntoIterator<Item: roundtable::keys::IntoPair<K, V>, IntoIter: Send>, ttl: std::time::Duration) -> impl std::future::Future<Output = Result<u64, roundtable::keys::BulkError>> + Send { <roundtable::Client<R>>::put_many_with_ttl(this, pairs, ttl) }
-    async fn delete_prefix<R: roundtable::transport::Rpc, P>(this: &roundtable::Client<R>, prefix: impl Send + roundtable::keys::IntoBytes<P>) -> Result<u64, roundtable::keys::BulkError> { is_send(<roundtable::Client<R>>::delete_prefix(this, prefix)).await }
-    fn cached<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, bytes: usize) -> roundtable::Client<R> { <roundtable::Client<R>>::cached(this, bytes) }
-    fn cache_stats<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::keys::CacheStats { <roundtable::Client<R>>::cache_stats(this) }
-    fn database<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, number: u8) -> Result<roundtable::collections::Database, roundtable::Error> { <roundtable::Client<R>>::database(this, number) }
-    fn list<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl AsRef<[u8]>) -> roundtable::collections::List { <roundtable::Client<R>>::list(this, key) }
-    fn set<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Set { <roundtable::Client<R>>::set(this, key) }
-    fn hash<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Hash { <roundtable::Client<R>>::hash(this, key) }
-    fn sorted_set<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl AsRef<[u8]>) -> roundtable::collections::SortedSet { <roundtable::Client<R>>::sorted_set(this, key) }
-    fn mirror<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, prefix: impl AsRef<[u8]>) -> roundtable::registry::MirrorBuilder { <roundtable::Client<R>>::mirror(this, prefix) }
-    fn json<R: roundtable::transport::Rpc, T: serde::de::DeserializeOwned>(this: &roundtable::Client<R>) -> roundtable::keys::Values<T> { <roundtable::Client<R>>::json(this) }
-    fn values<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::keys::Values<roundtable::keys::Contents> { <roundtable::Client<R>>::values(this) }
-    fn lock<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Lock<R> { <roundtable::Client<R>>::lock(this, name) }
-    async fn put_fenced<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, token: roundtable::locks::FencingToken) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::put_fenced(this, key, value, token)).await }
-    async fn put_fenced_with_ttl<R: roundtable::transport::Rpc, K, V>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration, token: roundtable::locks::FencingToken) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client<R>>::put_fenced_with_ttl(this, key, value, ttl, token)).await }
-    async fn delete_fenced<R: roundtable::transport::Rpc, K>(this: &roundtable::Client<R>, key: impl Send + roundtable::keys::IntoBytes<K>, token: roundtable::locks::FencingToken) -> Result<bool, roundtable::Error> { is_send(<roundtable::Client<R>>::delete_fenced(this, key, token)).await }
-    async fn lock_state<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl Send + roundtable::keys::IntoBytes<N>) -> Result<Option<roundtable::locks::LockView>, roundtable::Error> { is_send(<roundtable::Client<R>>::lock_state(this, name)).await }
-    fn locks<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> impl futures::stream::Stream<Item = Result<(Vec<u8>, roundtable::locks::LockView), roundtable::Error>> + Send + 'static { <roundtable::Client<R>>::locks(this) }
-    async fn skip_lock_delay<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::skip_lock_delay(this)).await }
-    fn election<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Election<R> { <roundtable::Client<R>>::election(this, name) }
-    fn holding<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>, token: roundtable::locks::FencingToken) -> roundtable::locks::Held { <roundtable::Client<R>>::holding(this, name, token) }
-    fn register<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> roundtable::registry::RegistrationBuilder { <roundtable::Client<R>>::register(this, key, value) }
-    fn semaphore<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>, permits: u32) -> roundtable::locks::Semaphore<R> { <roundtable::Client<R>>::semaphore(this, name, permits) }
-    fn rw_lock<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::RwLock<R> { <roundtable::Client<R>>::rw_lock(this, name) }
-    async fn transact<R: roundtable::transport::Rpc, T, E, F>(this: &roundtable::Client<R>, work: impl std::ops::FnMut(roundtable::transactions::Attempt<R>) -> F) -> Result<T, E> where E: From<roundtable::transactions::TransactionError>, F: std::future::Future<Output = Result<T, E>> { <roundtable::Client<R>>::transact(this, work).await }
-    fn transaction<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::transactions::Transaction<R> { <roundtable::Client<R>>::transaction(this) }
-    fn subscribe<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl AsRef<[u8]>) -> roundtable::channels::SubscriptionBuilder { <roundtable::Client<R>>::subscribe(this, channel) }
-    async fn publish<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl Send + AsRef<[u8]>, message: impl Send + AsRef<[u8]>) -> Result<(), roundtable::KeyError> { is_send(<roundtable::Client<R>>::publish(this, channel, message)).await }
-    fn shards<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, name: impl AsRef<[u8]>) -> roundtable::shards::Shards { <roundtable::Client<R>>::shards(this, name) }
-    async fn take_over<R: roundtable::transport::Rpc, F: tokio::io::AsyncRead + tokio::io::AsyncSeek + Unpin + Send>(this: &roundtable::Client<R>, file: &mut F, progress: impl std::ops::FnMut(roundtable::backups::RestoreProgress) + Send) -> Result<roundtable::backups::RestoreSummary, roundtable::backups::RestoreError> { is_send(<roundtable::Client<R>>::take_over(this, file, progress)).await }
-    async fn connect(to: impl Send + Into<String>) -> Result<roundtable::Client<roundtable::transport::Net>, roundtable::nodes::ConnectError> { is_send(<roundtable::Client<roundtable::transport::Net>>::connect(to)).await }
-    fn erased<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::Client { <roundtable::Client<R>>::erased(this) }
-    fn with_deadline<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, deadline: std::time::Duration) -> roundtable::Client<R> { <roundtable::Client<R>>::with_deadline(this, deadline) }
-    fn with_quorum_wait<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, wait: std::time::Duration) -> roundtable::Client<R> { <roundtable::Client<R>>::with_quorum_wait(this, wait) }
-    fn stale<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::Client<R> { <roundtable::Client<R>>::stale(this) }
-    async fn view<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<roundtable::swarm::SwarmView, roundtable::Error> { is_send(<roundtable::Client<R>>::view(this)).await }
-    async fn view_of<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<roundtable::swarm::SwarmView, roundtable::Error> { is_send(<roundtable::Client<R>>::view_of(this, node)).await }
-    async fn node_names<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<std::collections::BTreeMap<roundtable::swarm::NodeId, String>, roundtable::Error> { is_send(<roundtable::Client<R>>::node_names(this)).await }
-    async fn locate<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, key: impl Send + AsRef<[u8]>) -> Result<roundtable::swarm::KeyPlacement, roundtable::Error> { is_send(<roundtable::Client<R>>::locate(this, key)).await }
-    fn members<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::members::Members { <roundtable::Client<R>>::members(this) }
-    async fn set_labels<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, labels: roundtable::members::Labels) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client<R>>::set_labels(this, node, labels)).await }
-    async fn remove_label<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, name: &str) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client<R>>::remove_label(this, node, name)).await }
-    fn job<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, program: &str) -> roundtable::computing::Job<R> { <roundtable::Client<R>>::job(this, program) }
-    fn job_of<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, program: roundtable::computing::ProgramRef) -> roundtable::computing::Job<R> { <roundtable::Client<R>>::job_of(this, program) }
-    fn sort<R: roundtable::transport::Rpc, I, O>(this: &roundtable::Client<R>, input: impl roundtable::keys::IntoBytes<I>, output: impl roundtable::keys::IntoBytes<O>, order: roundtable::computing::Order) -> roundtable::computing::Sort<R> { <roundtable::Client<R>>::sort(this, input, output, order) }
-    async fn upload<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, component: Vec<u8>) -> Result<roundtable::computing::ProgramRef, roundtable::computing::UploadError> { is_send(<roundtable::Client<R>>::upload(this, component)).await }
-    fn dataset<R: roundtable::transport::Rpc, N>(this: &roundtable::Client<R>, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::datasets::Dataset<R> { <roundtable::Client<R>>::dataset(this, name) }
-    fn datasets<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> impl futures::stream::Stream<Item = Result<(Vec<u8>, roundtable::datasets::SealedDataset), roundtable::Error>> + Send + 'static { <roundtable::Client<R>>::datasets(this) }
-    async fn backup<R: roundtable::transport::Rpc, W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client<R>, file: &mut W, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client<R>>::backup(this, file, progress)).await }
-    async fn backup_without_datasets<R: roundtable::transport::Rpc, W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client<R>, file: &mut W, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client<R>>::backup_without_datasets(this, file, progress)).await }
-    async fn backup_stale<R: roundtable::transport::Rpc, W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client<R>, file: &mut W, with_datasets: bool, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client<R>>::backup_stale(this, file, with_datasets, progress)).await }
-    async fn restore<R: roundtable::transport::Rpc, F: tokio::io::AsyncRead + tokio::io::AsyncSeek + Unpin + Send>(this: &roundtable::Client<R>, file: &mut F, progress: impl std::ops::FnMut(roundtable::backups::RestoreProgress) + Send) -> Result<roundtable::backups::RestoreSummary, roundtable::backups::RestoreError> { is_send(<roundtable::Client<R>>::restore(this, file, progress)).await }
-    async fn restore_tickets<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, backup: &roundtable::backups::RestoreSummary) -> Result<roundtable::backups::RestoredTickets, roundtable::Error> { is_send(<roundtable::Client<R>>::restore_tickets(this, backup)).await }
-    async fn issue_ticket<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, rights: roundtable::tickets::Rights, note: impl Send + Into<String>) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client<R>>::issue_ticket(this, rights, note)).await }
-    async fn tickets<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<std::collections::BTreeMap<roundtable::tickets::TicketId, roundtable::tickets::Grant>, roundtable::Error> { is_send(<roundtable::Client<R>>::tickets(this)).await }
-    async fn revoke<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, ticket: roundtable::tickets::TicketId) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client<R>>::revoke(this, ticket)).await }
-    async fn rotate_secret<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client<R>>::rotate_secret(this)).await }
-    async fn expel<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client<R>>::expel(this, node)).await }
-    async fn grow<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<u32, roundtable::swarm::GrowError> { is_send(<roundtable::Client<R>>::grow(this)).await }
-    async fn grow_despite_older_clients<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<u32, roundtable::swarm::GrowError> { is_send(<roundtable::Client<R>>::grow_despite_older_clients(this)).await }
-    async fn upgrade_status<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<roundtable::swarm::UpgradeStatus, roundtable::Error> { is_send(<roundtable::Client<R>>::upgrade_status(this)).await }
-    async fn finish_upgrade<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<roundtable::swarm::UpgradeStatus, roundtable::swarm::UpgradeError> { is_send(<roundtable::Client<R>>::finish_upgrade(this)).await }
-    async fn status<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<roundtable::swarm::NodeStatus, roundtable::Error> { is_send(<roundtable::Client<R>>::status(this, node)).await }
-    async fn ticket<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> Result<String, roundtable::Error> { is_send(<roundtable::Client<R>>::ticket(this)).await }
-    async fn leave<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::leave(this, node)).await }
-    async fn leave_and_discard<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::leave_and_discard(this, node)).await }
-    async fn stop<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::stop(this, node)).await }
-    async fn recover<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, partition: roundtable::swarm::PartitionId, empty: bool) -> Result<(), roundtable::Error> { is_send(<roundtable::Client<R>>::recover(this, node, partition, empty)).await }
-    fn invite<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, node: roundtable::swarm::NodeId, ticket: impl Into<String>) -> roundtable::tickets::Invitation<R> { <roundtable::Client<R>>::invite(this, node, ticket) }
-    fn recovery<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>) -> roundtable::swarm::SwarmRecovery { <roundtable::Client<R>>::recovery(this) }
-    fn _traits(it: roundtable::Client<roundtable::Net>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
+    async fn get<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client>::get(this, key)).await }
+    async fn get_stale<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client>::get_stale(this, key)).await }
+    async fn put<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::put(this, key, value)).await }
+    async fn put_with_ttl<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::put_with_ttl(this, key, value, ttl)).await }
+    async fn delete<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<bool, roundtable::Error> { is_send(<roundtable::Client>::delete(this, key)).await }
+    async fn compare_and_swap<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, expected: Option<roundtable::keys::Version>, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::compare_and_swap(this, key, expected, value)).await }
+    async fn compare_and_swap_with_ttl<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, expected: Option<roundtable::keys::Version>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::compare_and_swap_with_ttl(this, key, expected, value, ttl)).await }
+    async fn compare_and_replace<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, expected: roundtable::keys::Version, value: impl Send + roundtable::keys::IntoBytes<V>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::compare_and_replace(this, key, expected, value)).await }
+    async fn compare_and_delete<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, expected: roundtable::keys::Version) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::compare_and_delete(this, key, expected)).await }
+    async fn increment<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, by: i64) -> Result<i64, roundtable::Error> { is_send(<roundtable::Client>::increment(this, key, by)).await }
+    async fn expire<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, ttl: Option<std::time::Duration>) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::expire(this, key, ttl)).await }
+    fn scan<P>(this: &roundtable::Client, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::keys::Entries { <roundtable::Client>::scan(this, prefix) }
+    fn scan_after<P, A>(this: &roundtable::Client, prefix: impl roundtable::keys::IntoBytes<P>, after: impl roundtable::keys::IntoBytes<A>) -> roundtable::keys::Entries { <roundtable::Client>::scan_after(this, prefix, after) }
+    async fn wait_for_change<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, seen: Option<roundtable::keys::Version>) -> Result<Option<roundtable::keys::Entry>, roundtable::Error> { is_send(<roundtable::Client>::wait_for_change(this, key, seen)).await }
+    async fn scan_atomic<P>(this: &roundtable::Client, prefix: impl Send + roundtable::keys::IntoBytes<P>) -> Result<Vec<(Vec<u8>, roundtable::keys::Entry)>, roundtable::keys::ScanError> { is_send(<roundtable::Client>::scan_atomic(this, prefix)).await }
+    fn watch<P>(this: &roundtable::Client, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::keys::Changes { <roundtable::Client>::watch(this, prefix) }
+    fn watch_key<K>(this: &roundtable::Client, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::keys::Changes { <roundtable::Client>::watch_key(this, key) }
+    fn put_many<K, V>(this: &roundtable::Client, pairs: impl std::iter::IntoIterator<Item: roundtable::keys::IntoPair<K, V>, IntoIter: Send>) -> impl std::future::Future<Output = Result<u64, roundtable::keys::BulkError>> + Send { <roundtable::Client>::put_many(this, pairs) }
+    fn put_many_with_ttl<K, V>(this: &roundtable::Client, pairs: impl std::iter::IntoIterator<Item: roundtable::keys::IntoPair<K, V>, IntoIter: Send>, ttl: std::time::Duration) -> impl std::future::Future<Output = Result<u64, roundtable::keys::BulkError>> + Send { <roundtable::Client>::put_many_with_ttl(this, pairs, ttl) }
+    async fn delete_prefix<P>(this: &roundtable::Client, prefix: impl Send + roundtable::keys::IntoBytes<P>) -> Result<u64, roundtable::keys::BulkError> { is_send(<roundtable::Client>::delete_prefix(this, prefix)).await }
+    fn cached(this: &roundtable::Client, bytes: usize) -> roundtable::Client { <roundtable::Client>::cached(this, bytes) }
+    fn cache_stats(this: &roundtable::Client) -> roundtable::keys::CacheStats { <roundtable::Client>::cache_stats(this) }
+    fn database(this: &roundtable::Client, number: u8) -> Result<roundtable::collections::Database, roundtable::Error> { <roundtable::Client>::database(this, number) }
+    fn list(this: &roundtable::Client, key: impl AsRef<[u8]>) -> roundtable::collections::List { <roundtable::Client>::list(this, key) }
+    fn set(this: &roundtable::Client, key: impl AsRef<[u8]>) -> roundtable::collections::Set { <roundtable::Client>::set(this, key) }
+    fn hash(this: &roundtable::Client, key: impl AsRef<[u8]>) -> roundtable::collections::Hash { <roundtable::Client>::hash(this, key) }
+    fn sorted_set(this: &roundtable::Client, key: impl AsRef<[u8]>) -> roundtable::collections::SortedSet { <roundtable::Client>::sorted_set(this, key) }
+    fn mirror(this: &roundtable::Client, prefix: impl AsRef<[u8]>) -> roundtable::registry::MirrorBuilder { <roundtable::Client>::mirror(this, prefix) }
+    fn json<T: serde::de::DeserializeOwned>(this: &roundtable::Client) -> roundtable::keys::Values<T> { <roundtable::Client>::json(this) }
+    fn values(this: &roundtable::Client) -> roundtable::keys::Values<roundtable::keys::Contents> { <roundtable::Client>::values(this) }
+    fn lock<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Lock { <roundtable::Client>::lock(this, name) }
+    async fn put_fenced<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, token: roundtable::locks::FencingToken) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::put_fenced(this, key, value, token)).await }
+    async fn put_fenced_with_ttl<K, V>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, value: impl Send + roundtable::keys::IntoBytes<V>, ttl: std::time::Duration, token: roundtable::locks::FencingToken) -> Result<roundtable::keys::Version, roundtable::Error> { is_send(<roundtable::Client>::put_fenced_with_ttl(this, key, value, ttl, token)).await }
+    async fn delete_fenced<K>(this: &roundtable::Client, key: impl Send + roundtable::keys::IntoBytes<K>, token: roundtable::locks::FencingToken) -> Result<bool, roundtable::Error> { is_send(<roundtable::Client>::delete_fenced(this, key, token)).await }
+    async fn lock_state<N>(this: &roundtable::Client, name: impl Send + roundtable::keys::IntoBytes<N>) -> Result<Option<roundtable::locks::LockView>, roundtable::Error> { is_send(<roundtable::Client>::lock_state(this, name)).await }
+    fn locks(this: &roundtable::Client) -> impl futures::stream::Stream<Item = Result<(Vec<u8>, roundtable::locks::LockView), roundtable::Error>> + Send + 'static { <roundtable::Client>::locks(this) }
+    async fn skip_lock_delay(this: &roundtable::Client) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::skip_lock_delay(this)).await }
+    fn election<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Election { <roundtable::Client>::election(this, name) }
+    fn holding<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>, token: roundtable::locks::FencingToken) -> roundtable::locks::Held { <roundtable::Client>::holding(this, name, token) }
+    fn register(this: &roundtable::Client, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> roundtable::registry::RegistrationBuilder { <roundtable::Client>::register(this, key, value) }
+    fn semaphore<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>, permits: u32) -> roundtable::locks::Semaphore { <roundtable::Client>::semaphore(this, name, permits) }
+    fn rw_lock<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::RwLock { <roundtable::Client>::rw_lock(this, name) }
+    async fn transact<T, E, F>(this: &roundtable::Client, work: impl std::ops::FnMut(roundtable::transactions::Attempt) -> F) -> Result<T, E> where E: From<roundtable::transactions::TransactionError>, F: std::future::Future<Output = Result<T, E>> { <roundtable::Client>::transact(this, work).await }
+    fn transaction(this: &roundtable::Client) -> roundtable::transactions::Transaction { <roundtable::Client>::transaction(this) }
+    fn subscribe(this: &roundtable::Client, channel: impl AsRef<[u8]>) -> roundtable::channels::SubscriptionBuilder { <roundtable::Client>::subscribe(this, channel) }
+    async fn publish(this: &roundtable::Client, channel: impl Send + AsRef<[u8]>, message: impl Send + AsRef<[u8]>) -> Result<(), roundtable::KeyError> { is_send(<roundtable::Client>::publish(this, channel, message)).await }
+    fn shards(this: &roundtable::Client, name: impl AsRef<[u8]>) -> roundtable::shards::Shards { <roundtable::Client>::shards(this, name) }
+    async fn take_over<F: tokio::io::AsyncRead + tokio::io::AsyncSeek + Unpin + Send>(this: &roundtable::Client, file: &mut F, progress: impl std::ops::FnMut(roundtable::backups::RestoreProgress) + Send) -> Result<roundtable::backups::RestoreSummary, roundtable::backups::RestoreError> { is_send(<roundtable::Client>::take_over(this, file, progress)).await }
+    async fn connect(to: impl Send + Into<String>) -> Result<roundtable::Client, roundtable::nodes::ConnectError> { is_send(<roundtable::Client>::connect(to)).await }
+    fn with_deadline(this: &roundtable::Client, deadline: std::time::Duration) -> roundtable::Client { <roundtable::Client>::with_deadline(this, deadline) }
+    fn with_quorum_wait(this: &roundtable::Client, wait: std::time::Duration) -> roundtable::Client { <roundtable::Client>::with_quorum_wait(this, wait) }
+    fn stale(this: &roundtable::Client) -> roundtable::Client { <roundtable::Client>::stale(this) }
+    async fn view(this: &roundtable::Client) -> Result<roundtable::swarm::SwarmView, roundtable::Error> { is_send(<roundtable::Client>::view(this)).await }
+    async fn view_of(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<roundtable::swarm::SwarmView, roundtable::Error> { is_send(<roundtable::Client>::view_of(this, node)).await }
+    async fn node_names(this: &roundtable::Client) -> Result<std::collections::BTreeMap<roundtable::swarm::NodeId, String>, roundtable::Error> { is_send(<roundtable::Client>::node_names(this)).await }
+    async fn locate(this: &roundtable::Client, key: impl Send + AsRef<[u8]>) -> Result<roundtable::swarm::KeyPlacement, roundtable::Error> { is_send(<roundtable::Client>::locate(this, key)).await }
+    fn members(this: &roundtable::Client) -> roundtable::members::Members { <roundtable::Client>::members(this) }
+    async fn set_labels(this: &roundtable::Client, node: roundtable::swarm::NodeId, labels: roundtable::members::Labels) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client>::set_labels(this, node, labels)).await }
+    async fn remove_label(this: &roundtable::Client, node: roundtable::swarm::NodeId, name: &str) -> Result<roundtable::members::Labels, roundtable::Error> { is_send(<roundtable::Client>::remove_label(this, node, name)).await }
+    fn job(this: &roundtable::Client, program: &str) -> roundtable::computing::Job { <roundtable::Client>::job(this, program) }
+    fn job_of(this: &roundtable::Client, program: roundtable::computing::ProgramRef) -> roundtable::computing::Job { <roundtable::Client>::job_of(this, program) }
+    fn sort<I, O>(this: &roundtable::Client, input: impl roundtable::keys::IntoBytes<I>, output: impl roundtable::keys::IntoBytes<O>, order: roundtable::computing::Order) -> roundtable::computing::Sort { <roundtable::Client>::sort(this, input, output, order) }
+    async fn upload(this: &roundtable::Client, component: Vec<u8>) -> Result<roundtable::computing::ProgramRef, roundtable::computing::UploadError> { is_send(<roundtable::Client>::upload(this, component)).await }
+    fn dataset<N>(this: &roundtable::Client, name: impl roundtable::keys::IntoBytes<N>) -> roundtable::datasets::Dataset { <roundtable::Client>::dataset(this, name) }
+    fn datasets(this: &roundtable::Client) -> impl futures::stream::Stream<Item = Result<(Vec<u8>, roundtable::datasets::SealedDataset), roundtable::Error>> + Send + 'static { <roundtable::Client>::datasets(this) }
+    async fn backup<W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client, file: &mut W, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client>::backup(this, file, progress)).await }
+    async fn backup_without_datasets<W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client, file: &mut W, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client>::backup_without_datasets(this, file, progress)).await }
+    async fn backup_stale<W: tokio::io::AsyncWrite + Unpin + Send>(this: &roundtable::Client, file: &mut W, with_datasets: bool, progress: impl std::ops::FnMut(roundtable::backups::BackupProgress) + Send) -> Result<roundtable::backups::BackupSummary, roundtable::backups::BackupError> { is_send(<roundtable::Client>::backup_stale(this, file, with_datasets, progress)).await }
+    async fn restore<F: tokio::io::AsyncRead + tokio::io::AsyncSeek + Unpin + Send>(this: &roundtable::Client, file: &mut F, progress: impl std::ops::FnMut(roundtable::backups::RestoreProgress) + Send) -> Result<roundtable::backups::RestoreSummary, roundtable::backups::RestoreError> { is_send(<roundtable::Client>::restore(this, file, progress)).await }
+    async fn restore_tickets(this: &roundtable::Client, backup: &roundtable::backups::RestoreSummary) -> Result<roundtable::backups::RestoredTickets, roundtable::Error> { is_send(<roundtable::Client>::restore_tickets(this, backup)).await }
+    async fn issue_ticket(this: &roundtable::Client, rights: roundtable::tickets::Rights, note: impl Send + Into<String>) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client>::issue_ticket(this, rights, note)).await }
+    async fn tickets(this: &roundtable::Client) -> Result<std::collections::BTreeMap<roundtable::tickets::TicketId, roundtable::tickets::Grant>, roundtable::Error> { is_send(<roundtable::Client>::tickets(this)).await }
+    async fn revoke(this: &roundtable::Client, ticket: roundtable::tickets::TicketId) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client>::revoke(this, ticket)).await }
+    async fn rotate_secret(this: &roundtable::Client) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client>::rotate_secret(this)).await }
+    async fn expel(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<roundtable::tickets::AccessChanged, roundtable::Error> { is_send(<roundtable::Client>::expel(this, node)).await }
+    async fn grow(this: &roundtable::Client) -> Result<u32, roundtable::swarm::GrowError> { is_send(<roundtable::Client>::grow(this)).await }
+    async fn grow_despite_older_clients(this: &roundtable::Client) -> Result<u32, roundtable::swarm::GrowError> { is_send(<roundtable::Client>::grow_despite_older_clients(this)).await }
+    async fn upgrade_status(this: &roundtable::Client) -> Result<roundtable::swarm::UpgradeStatus, roundtable::Error> { is_send(<roundtable::Client>::upgrade_status(this)).await }
+    async fn finish_upgrade(this: &roundtable::Client) -> Result<roundtable::swarm::UpgradeStatus, roundtable::swarm::UpgradeError> { is_send(<roundtable::Client>::finish_upgrade(this)).await }
+    async fn status(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<roundtable::swarm::NodeStatus, roundtable::Error> { is_send(<roundtable::Client>::status(this, node)).await }
+    async fn ticket(this: &roundtable::Client) -> Result<String, roundtable::Error> { is_send(<roundtable::Client>::ticket(this)).await }
+    async fn leave(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::leave(this, node)).await }
+    async fn leave_and_discard(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::leave_and_discard(this, node)).await }
+    async fn stop(this: &roundtable::Client, node: roundtable::swarm::NodeId) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::stop(this, node)).await }
+    async fn recover(this: &roundtable::Client, node: roundtable::swarm::NodeId, partition: roundtable::swarm::PartitionId, empty: bool) -> Result<(), roundtable::Error> { is_send(<roundtable::Client>::recover(this, node, partition, empty)).await }
+    fn invite(this: &roundtable::Client, node: roundtable::swarm::NodeId, ticket: impl Into<String>) -> roundtable::tickets::Invitation { <roundtable::Client>::invite(this, node, ticket) }
+    fn recovery(this: &roundtable::Client) -> roundtable::swarm::SwarmRecovery { <roundtable::Client>::recovery(this) }
+    fn _traits(it: roundtable::Client) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -188,7 +186,7 @@ const _: () = {
     fn reach(this: &roundtable::Node) -> &roundtable::nodes::Reach { <roundtable::Node>::reach(this) }
     fn is_open(this: &roundtable::Node) -> bool { <roundtable::Node>::is_open(this) }
     fn ticket(this: &roundtable::Node) -> String { <roundtable::Node>::ticket(this) }
-    fn client(this: &roundtable::Node) -> roundtable::Client<roundtable::transport::NodeRpc> { <roundtable::Node>::client(this) }
+    fn client(this: &roundtable::Node) -> roundtable::Client { <roundtable::Node>::client(this) }
     fn events(this: &roundtable::Node) -> tokio::sync::broadcast::Receiver<roundtable::nodes::NodeEvent> { <roundtable::Node>::events(this) }
     async fn ready(this: &roundtable::Node) -> Option<roundtable::swarm::SwarmId> { is_send(<roundtable::Node>::ready(this)).await }
     async fn left(this: &roundtable::Node) { is_send(<roundtable::Node>::left(this)).await }
@@ -421,18 +419,18 @@ const _: () = {
 };
 
 const _: () = {
-    fn argument<R: roundtable::transport::Rpc, A>(this: roundtable::computing::Job<R>, argument: impl roundtable::keys::IntoBytes<A>) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::argument(this, argument) }
-    fn input<R: roundtable::transport::Rpc, D>(this: roundtable::computing::Job<R>, dataset: impl roundtable::keys::IntoBytes<D>) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::input(this, dataset) }
-    fn keys<R: roundtable::transport::Rpc, P>(this: roundtable::computing::Job<R>, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::keys(this, prefix) }
-    fn output<R: roundtable::transport::Rpc, D>(this: roundtable::computing::Job<R>, dataset: impl roundtable::keys::IntoBytes<D>) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::output(this, dataset) }
-    fn format<R: roundtable::transport::Rpc>(this: roundtable::computing::Job<R>, format: roundtable::datasets::Format) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::format(this, format) }
-    fn limits<R: roundtable::transport::Rpc>(this: roundtable::computing::Job<R>, limits: roundtable::computing::Limits) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::limits(this, limits) }
-    fn records_per_task<R: roundtable::transport::Rpc>(this: roundtable::computing::Job<R>, records: std::num::NonZeroU32) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::records_per_task(this, records) }
-    fn keep_going<R: roundtable::transport::Rpc>(this: roundtable::computing::Job<R>) -> roundtable::computing::Job<R> { <roundtable::computing::Job<R>>::keep_going(this) }
-    fn run<R: roundtable::transport::Rpc, P: std::ops::FnMut(roundtable::computing::JobProgress) + Send>(this: &roundtable::computing::Job<R>, progress: P) -> impl std::future::Future<Output = Result<roundtable::computing::JobSummary, roundtable::computing::JobError>> + Send + use<R, P> { <roundtable::computing::Job<R>>::run(this, progress) }
-    fn collect<R: roundtable::transport::Rpc, P: std::ops::FnMut(roundtable::computing::JobProgress) + Send>(this: &roundtable::computing::Job<R>, progress: P) -> impl std::future::Future<Output = Result<(Vec<Vec<u8>>, roundtable::computing::JobSummary), roundtable::computing::JobError>> + Send + use<R, P> { <roundtable::computing::Job<R>>::collect(this, progress) }
-    async fn cancel<R: roundtable::transport::Rpc>(this: &roundtable::computing::Job<R>) { is_send(<roundtable::computing::Job<R>>::cancel(this)).await }
-    fn _traits(it: roundtable::computing::Job<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn argument<A>(this: roundtable::computing::Job, argument: impl roundtable::keys::IntoBytes<A>) -> roundtable::computing::Job { <roundtable::computing::Job>::argument(this, argument) }
+    fn input<D>(this: roundtable::computing::Job, dataset: impl roundtable::keys::IntoBytes<D>) -> roundtable::computing::Job { <roundtable::computing::Job>::input(this, dataset) }
+    fn keys<P>(this: roundtable::computing::Job, prefix: impl roundtable::keys::IntoBytes<P>) -> roundtable::computing::Job { <roundtable::computing::Job>::keys(this, prefix) }
+    fn output<D>(this: roundtable::computing::Job, dataset: impl roundtable::keys::IntoBytes<D>) -> roundtable::computing::Job { <roundtable::computing::Job>::output(this, dataset) }
+    fn format(this: roundtable::computing::Job, format: roundtable::datasets::Format) -> roundtable::computing::Job { <roundtable::computing::Job>::format(this, format) }
+    fn limits(this: roundtable::computing::Job, limits: roundtable::computing::Limits) -> roundtable::computing::Job { <roundtable::computing::Job>::limits(this, limits) }
+    fn records_per_task(this: roundtable::computing::Job, records: std::num::NonZeroU32) -> roundtable::computing::Job { <roundtable::computing::Job>::records_per_task(this, records) }
+    fn keep_going(this: roundtable::computing::Job) -> roundtable::computing::Job { <roundtable::computing::Job>::keep_going(this) }
+    fn run<P: std::ops::FnMut(roundtable::computing::JobProgress) + Send>(this: &roundtable::computing::Job, progress: P) -> impl std::future::Future<Output = Result<roundtable::computing::JobSummary, roundtable::computing::JobError>> + Send + use<P> { <roundtable::computing::Job>::run(this, progress) }
+    fn collect<P: std::ops::FnMut(roundtable::computing::JobProgress) + Send>(this: &roundtable::computing::Job, progress: P) -> impl std::future::Future<Output = Result<(Vec<Vec<u8>>, roundtable::computing::JobSummary), roundtable::computing::JobError>> + Send + use<P> { <roundtable::computing::Job>::collect(this, progress) }
+    async fn cancel(this: &roundtable::computing::Job) { is_send(<roundtable::computing::Job>::cancel(this)).await }
+    fn _traits(it: roundtable::computing::Job) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -581,9 +579,9 @@ const _: () = {
 };
 
 const _: () = {
-    fn run<R: roundtable::transport::Rpc, P: std::ops::FnMut(roundtable::computing::SortProgress) + Send>(this: &roundtable::computing::Sort<R>, progress: P) -> impl std::future::Future<Output = Result<roundtable::computing::SortSummary, roundtable::computing::SortError>> + Send + use<R, P> { <roundtable::computing::Sort<R>>::run(this, progress) }
-    async fn cancel<R: roundtable::transport::Rpc>(this: &roundtable::computing::Sort<R>) { is_send(<roundtable::computing::Sort<R>>::cancel(this)).await }
-    fn _traits(it: roundtable::computing::Sort<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn run<P: std::ops::FnMut(roundtable::computing::SortProgress) + Send>(this: &roundtable::computing::Sort, progress: P) -> impl std::future::Future<Output = Result<roundtable::computing::SortSummary, roundtable::computing::SortError>> + Send + use<P> { <roundtable::computing::Sort>::run(this, progress) }
+    async fn cancel(this: &roundtable::computing::Sort) { is_send(<roundtable::computing::Sort>::cancel(this)).await }
+    fn _traits(it: roundtable::computing::Sort) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -697,14 +695,14 @@ const _: () = {
 };
 
 const _: () = {
-    fn name<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> &[u8] { <roundtable::datasets::Dataset<R>>::name(this) }
-    async fn info<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<Option<roundtable::datasets::SealedDataset>, roundtable::Error> { is_send(<roundtable::datasets::Dataset<R>>::info(this)).await }
-    async fn create<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::create(this, format)).await }
-    async fn replace<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::replace(this, format)).await }
-    async fn replace_if_version<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>, expected: Option<roundtable::keys::Version>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::replace_if_version(this, expected, format)).await }
-    async fn read<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<roundtable::datasets::DatasetReader<R>, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset<R>>::read(this)).await }
-    async fn remove<R: roundtable::transport::Rpc>(this: &roundtable::datasets::Dataset<R>) -> Result<bool, roundtable::Error> { is_send(<roundtable::datasets::Dataset<R>>::remove(this)).await }
-    fn _traits(it: roundtable::datasets::Dataset<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn name(this: &roundtable::datasets::Dataset) -> &[u8] { <roundtable::datasets::Dataset>::name(this) }
+    async fn info(this: &roundtable::datasets::Dataset) -> Result<Option<roundtable::datasets::SealedDataset>, roundtable::Error> { is_send(<roundtable::datasets::Dataset>::info(this)).await }
+    async fn create(this: &roundtable::datasets::Dataset, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset>::create(this, format)).await }
+    async fn replace(this: &roundtable::datasets::Dataset, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset>::replace(this, format)).await }
+    async fn replace_if_version(this: &roundtable::datasets::Dataset, expected: Option<roundtable::keys::Version>, format: roundtable::datasets::Format) -> Result<roundtable::datasets::DatasetWriter, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset>::replace_if_version(this, expected, format)).await }
+    async fn read(this: &roundtable::datasets::Dataset) -> Result<roundtable::datasets::DatasetReader, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::Dataset>::read(this)).await }
+    async fn remove(this: &roundtable::datasets::Dataset) -> Result<bool, roundtable::Error> { is_send(<roundtable::datasets::Dataset>::remove(this)).await }
+    fn _traits(it: roundtable::datasets::Dataset) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -736,10 +734,10 @@ const _: () = {
 };
 
 const _: () = {
-    fn summary<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetReader<R>) -> roundtable::datasets::DatasetSummary { <roundtable::datasets::DatasetReader<R>>::summary(this) }
-    fn version<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetReader<R>) -> roundtable::keys::Version { <roundtable::datasets::DatasetReader<R>>::version(this) }
-    fn blocks<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetReader<R>) -> impl futures::stream::Stream<Item = Result<bytes::Bytes, roundtable::datasets::DatasetError>> + Send + 'static { <roundtable::datasets::DatasetReader<R>>::blocks(this) }
-    fn _traits(it: roundtable::datasets::DatasetReader<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncRead { it }
+    fn summary(this: &roundtable::datasets::DatasetReader) -> roundtable::datasets::DatasetSummary { <roundtable::datasets::DatasetReader>::summary(this) }
+    fn version(this: &roundtable::datasets::DatasetReader) -> roundtable::keys::Version { <roundtable::datasets::DatasetReader>::version(this) }
+    fn blocks(this: roundtable::datasets::DatasetReader) -> impl futures::stream::Stream<Item = Result<bytes::Bytes, roundtable::datasets::DatasetError>> + Send + 'static { <roundtable::datasets::DatasetReader>::blocks(this) }
+    fn _traits(it: roundtable::datasets::DatasetReader) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncRead { it }
 };
 
 const _: () = {
@@ -748,13 +746,13 @@ const _: () = {
 };
 
 const _: () = {
-    fn or_bytes<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) -> roundtable::datasets::DatasetWriter<R> { <roundtable::datasets::DatasetWriter<R>>::or_bytes(this) }
-    async fn write<R: roundtable::transport::Rpc>(this: &mut roundtable::datasets::DatasetWriter<R>, bytes: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::write(this, bytes)).await }
-    async fn write_record<R: roundtable::transport::Rpc>(this: &mut roundtable::datasets::DatasetWriter<R>, content: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::write_record(this, content)).await }
-    fn kept_bytes<R: roundtable::transport::Rpc>(this: &roundtable::datasets::DatasetWriter<R>) -> u64 { <roundtable::datasets::DatasetWriter<R>>::kept_bytes(this) }
-    async fn finish<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) -> Result<roundtable::datasets::DatasetSummary, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter<R>>::finish(this)).await }
-    async fn abort<R: roundtable::transport::Rpc>(this: roundtable::datasets::DatasetWriter<R>) { is_send(<roundtable::datasets::DatasetWriter<R>>::abort(this)).await }
-    fn _traits(it: roundtable::datasets::DatasetWriter<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncWrite { it }
+    fn or_bytes(this: roundtable::datasets::DatasetWriter) -> roundtable::datasets::DatasetWriter { <roundtable::datasets::DatasetWriter>::or_bytes(this) }
+    async fn write(this: &mut roundtable::datasets::DatasetWriter, bytes: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter>::write(this, bytes)).await }
+    async fn write_record(this: &mut roundtable::datasets::DatasetWriter, content: &[u8]) -> Result<(), roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter>::write_record(this, content)).await }
+    fn kept_bytes(this: &roundtable::datasets::DatasetWriter) -> u64 { <roundtable::datasets::DatasetWriter>::kept_bytes(this) }
+    async fn finish(this: roundtable::datasets::DatasetWriter) -> Result<roundtable::datasets::DatasetSummary, roundtable::datasets::DatasetError> { is_send(<roundtable::datasets::DatasetWriter>::finish(this)).await }
+    async fn abort(this: roundtable::datasets::DatasetWriter) { is_send(<roundtable::datasets::DatasetWriter>::abort(this)).await }
+    fn _traits(it: roundtable::datasets::DatasetWriter) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncWrite { it }
 };
 
 const _: () = {
@@ -802,7 +800,7 @@ const _: () = {
 const _: () = {
     async fn bind(address: roundtable::http::Address, access: roundtable::http::Access) -> Result<roundtable::http::Listener, roundtable::http::BindError> { is_send(<roundtable::http::Listener>::bind(address, access)).await }
     fn tls(this: roundtable::http::Listener, certificate: roundtable::tls::Certificate) -> roundtable::http::Listener { <roundtable::http::Listener>::tls(this, certificate) }
-    fn serve<R: roundtable::transport::Rpc>(this: roundtable::http::Listener, client: &roundtable::Client<R>) -> roundtable::http::Server { <roundtable::http::Listener>::serve(this, client) }
+    fn serve(this: roundtable::http::Listener, client: &roundtable::Client) -> roundtable::http::Server { <roundtable::http::Listener>::serve(this, client) }
     fn _traits(it: roundtable::http::Listener) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
@@ -997,12 +995,12 @@ const _: () = {
 };
 
 const _: () = {
-    fn lease<R: roundtable::transport::Rpc>(this: roundtable::locks::Election<R>, lease: std::time::Duration) -> roundtable::locks::Election<R> { <roundtable::locks::Election<R>>::lease(this, lease) }
-    fn wait<R: roundtable::transport::Rpc>(this: roundtable::locks::Election<R>, wait: std::time::Duration) -> roundtable::locks::Election<R> { <roundtable::locks::Election<R>>::wait(this, wait) }
-    fn campaign<R: roundtable::transport::Rpc, P>(this: &roundtable::locks::Election<R>, proclaims: impl roundtable::keys::IntoBytes<P>) -> futures::future::BoxFuture<'static, Result<roundtable::locks::Leadership<R>, roundtable::locks::LockError>> { <roundtable::locks::Election<R>>::campaign(this, proclaims) }
-    fn leader<R: roundtable::transport::Rpc>(this: &roundtable::locks::Election<R>) -> impl std::future::Future<Output = Result<Option<roundtable::locks::Leader>, roundtable::Error>> + Send + use<R> { <roundtable::locks::Election<R>>::leader(this) }
-    fn observe<R: roundtable::transport::Rpc>(this: &roundtable::locks::Election<R>) -> impl futures::stream::Stream<Item = Result<Option<roundtable::locks::Leader>, roundtable::Error>> + Send + 'static { <roundtable::locks::Election<R>>::observe(this) }
-    fn _traits(it: roundtable::locks::Election<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn lease(this: roundtable::locks::Election, lease: std::time::Duration) -> roundtable::locks::Election { <roundtable::locks::Election>::lease(this, lease) }
+    fn wait(this: roundtable::locks::Election, wait: std::time::Duration) -> roundtable::locks::Election { <roundtable::locks::Election>::wait(this, wait) }
+    fn campaign<P>(this: &roundtable::locks::Election, proclaims: impl roundtable::keys::IntoBytes<P>) -> futures::future::BoxFuture<'static, Result<roundtable::locks::Leadership, roundtable::locks::LockError>> { <roundtable::locks::Election>::campaign(this, proclaims) }
+    fn leader(this: &roundtable::locks::Election) -> impl std::future::Future<Output = Result<Option<roundtable::locks::Leader>, roundtable::Error>> + Send + use<> { <roundtable::locks::Election>::leader(this) }
+    fn observe(this: &roundtable::locks::Election) -> impl futures::stream::Stream<Item = Result<Option<roundtable::locks::Leader>, roundtable::Error>> + Send + 'static { <roundtable::locks::Election>::observe(this) }
+    fn _traits(it: roundtable::locks::Election) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1035,23 +1033,23 @@ const _: () = {
 };
 
 const _: () = {
-    fn held<R: roundtable::transport::Rpc>(this: &roundtable::locks::Leadership<R>) -> roundtable::locks::Held { <roundtable::locks::Leadership<R>>::held(this) }
-    fn token<R: roundtable::transport::Rpc>(this: &roundtable::locks::Leadership<R>) -> roundtable::locks::FencingToken { <roundtable::locks::Leadership<R>>::token(this) }
-    async fn proclaim<R: roundtable::transport::Rpc, P>(this: &roundtable::locks::Leadership<R>, proclaims: impl Send + roundtable::keys::IntoBytes<P>) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::Leadership<R>>::proclaim(this, proclaims)).await }
-    async fn lost<R: roundtable::transport::Rpc>(this: &roundtable::locks::Leadership<R>) { is_send(<roundtable::locks::Leadership<R>>::lost(this)).await }
-    fn is_held<R: roundtable::transport::Rpc>(this: &roundtable::locks::Leadership<R>) -> bool { <roundtable::locks::Leadership<R>>::is_held(this) }
-    async fn resign<R: roundtable::transport::Rpc>(this: roundtable::locks::Leadership<R>) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::Leadership<R>>::resign(this)).await }
-    fn _traits(it: roundtable::locks::Leadership<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn held(this: &roundtable::locks::Leadership) -> roundtable::locks::Held { <roundtable::locks::Leadership>::held(this) }
+    fn token(this: &roundtable::locks::Leadership) -> roundtable::locks::FencingToken { <roundtable::locks::Leadership>::token(this) }
+    async fn proclaim<P>(this: &roundtable::locks::Leadership, proclaims: impl Send + roundtable::keys::IntoBytes<P>) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::Leadership>::proclaim(this, proclaims)).await }
+    async fn lost(this: &roundtable::locks::Leadership) { is_send(<roundtable::locks::Leadership>::lost(this)).await }
+    fn is_held(this: &roundtable::locks::Leadership) -> bool { <roundtable::locks::Leadership>::is_held(this) }
+    async fn resign(this: roundtable::locks::Leadership) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::Leadership>::resign(this)).await }
+    fn _traits(it: roundtable::locks::Leadership) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
-    fn lease<R: roundtable::transport::Rpc>(this: roundtable::locks::Lock<R>, lease: std::time::Duration) -> roundtable::locks::Lock<R> { <roundtable::locks::Lock<R>>::lease(this, lease) }
-    fn wait<R: roundtable::transport::Rpc>(this: roundtable::locks::Lock<R>, wait: std::time::Duration) -> roundtable::locks::Lock<R> { <roundtable::locks::Lock<R>>::wait(this, wait) }
-    fn note<R: roundtable::transport::Rpc, N>(this: roundtable::locks::Lock<R>, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Lock<R> { <roundtable::locks::Lock<R>>::note(this, note) }
-    fn reentrant<R: roundtable::transport::Rpc>(this: roundtable::locks::Lock<R>) -> roundtable::locks::Lock<R> { <roundtable::locks::Lock<R>>::reentrant(this) }
-    fn acquire<R: roundtable::transport::Rpc>(this: &roundtable::locks::Lock<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::Lock<R>>::acquire(this) }
-    fn try_acquire<R: roundtable::transport::Rpc>(this: &roundtable::locks::Lock<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::Lock<R>>::try_acquire(this) }
-    fn _traits(it: roundtable::locks::Lock<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn lease(this: roundtable::locks::Lock, lease: std::time::Duration) -> roundtable::locks::Lock { <roundtable::locks::Lock>::lease(this, lease) }
+    fn wait(this: roundtable::locks::Lock, wait: std::time::Duration) -> roundtable::locks::Lock { <roundtable::locks::Lock>::wait(this, wait) }
+    fn note<N>(this: roundtable::locks::Lock, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Lock { <roundtable::locks::Lock>::note(this, note) }
+    fn reentrant(this: roundtable::locks::Lock) -> roundtable::locks::Lock { <roundtable::locks::Lock>::reentrant(this) }
+    fn acquire(this: &roundtable::locks::Lock) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::Lock>::acquire(this) }
+    fn try_acquire(this: &roundtable::locks::Lock) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::Lock>::try_acquire(this) }
+    fn _traits(it: roundtable::locks::Lock) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1069,14 +1067,14 @@ const _: () = {
 };
 
 const _: () = {
-    fn held<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> roundtable::locks::Held { <roundtable::locks::LockGuard<R>>::held(this) }
-    fn token<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> roundtable::locks::FencingToken { <roundtable::locks::LockGuard<R>>::token(this) }
-    fn name<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> &[u8] { <roundtable::locks::LockGuard<R>>::name(this) }
-    fn is_held<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> bool { <roundtable::locks::LockGuard<R>>::is_held(this) }
-    fn remaining<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> std::time::Duration { <roundtable::locks::LockGuard<R>>::remaining(this) }
-    fn lost<R: roundtable::transport::Rpc>(this: &roundtable::locks::LockGuard<R>) -> impl std::future::Future<Output = ()> + Send + use<R> { <roundtable::locks::LockGuard<R>>::lost(this) }
-    async fn release<R: roundtable::transport::Rpc>(this: roundtable::locks::LockGuard<R>) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::LockGuard<R>>::release(this)).await }
-    fn _traits(it: roundtable::locks::LockGuard<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn held(this: &roundtable::locks::LockGuard) -> roundtable::locks::Held { <roundtable::locks::LockGuard>::held(this) }
+    fn token(this: &roundtable::locks::LockGuard) -> roundtable::locks::FencingToken { <roundtable::locks::LockGuard>::token(this) }
+    fn name(this: &roundtable::locks::LockGuard) -> &[u8] { <roundtable::locks::LockGuard>::name(this) }
+    fn is_held(this: &roundtable::locks::LockGuard) -> bool { <roundtable::locks::LockGuard>::is_held(this) }
+    fn remaining(this: &roundtable::locks::LockGuard) -> std::time::Duration { <roundtable::locks::LockGuard>::remaining(this) }
+    fn lost(this: &roundtable::locks::LockGuard) -> impl std::future::Future<Output = ()> + Send + use<> { <roundtable::locks::LockGuard>::lost(this) }
+    async fn release(this: roundtable::locks::LockGuard) -> Result<(), roundtable::locks::LockError> { is_send(<roundtable::locks::LockGuard>::release(this)).await }
+    fn _traits(it: roundtable::locks::LockGuard) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1094,22 +1092,22 @@ const _: () = {
 };
 
 const _: () = {
-    fn lease<R: roundtable::transport::Rpc>(this: roundtable::locks::RwLock<R>, lease: std::time::Duration) -> roundtable::locks::RwLock<R> { <roundtable::locks::RwLock<R>>::lease(this, lease) }
-    fn wait<R: roundtable::transport::Rpc>(this: roundtable::locks::RwLock<R>, wait: std::time::Duration) -> roundtable::locks::RwLock<R> { <roundtable::locks::RwLock<R>>::wait(this, wait) }
-    fn note<R: roundtable::transport::Rpc, N>(this: roundtable::locks::RwLock<R>, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::RwLock<R> { <roundtable::locks::RwLock<R>>::note(this, note) }
-    fn read<R: roundtable::transport::Rpc>(this: &roundtable::locks::RwLock<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::RwLock<R>>::read(this) }
-    fn try_read<R: roundtable::transport::Rpc>(this: &roundtable::locks::RwLock<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::RwLock<R>>::try_read(this) }
-    fn write<R: roundtable::transport::Rpc>(this: &roundtable::locks::RwLock<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::RwLock<R>>::write(this) }
-    fn _traits(it: roundtable::locks::RwLock<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn lease(this: roundtable::locks::RwLock, lease: std::time::Duration) -> roundtable::locks::RwLock { <roundtable::locks::RwLock>::lease(this, lease) }
+    fn wait(this: roundtable::locks::RwLock, wait: std::time::Duration) -> roundtable::locks::RwLock { <roundtable::locks::RwLock>::wait(this, wait) }
+    fn note<N>(this: roundtable::locks::RwLock, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::RwLock { <roundtable::locks::RwLock>::note(this, note) }
+    fn read(this: &roundtable::locks::RwLock) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::RwLock>::read(this) }
+    fn try_read(this: &roundtable::locks::RwLock) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::RwLock>::try_read(this) }
+    fn write(this: &roundtable::locks::RwLock) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::RwLock>::write(this) }
+    fn _traits(it: roundtable::locks::RwLock) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
-    fn lease<R: roundtable::transport::Rpc>(this: roundtable::locks::Semaphore<R>, lease: std::time::Duration) -> roundtable::locks::Semaphore<R> { <roundtable::locks::Semaphore<R>>::lease(this, lease) }
-    fn wait<R: roundtable::transport::Rpc>(this: roundtable::locks::Semaphore<R>, wait: std::time::Duration) -> roundtable::locks::Semaphore<R> { <roundtable::locks::Semaphore<R>>::wait(this, wait) }
-    fn note<R: roundtable::transport::Rpc, N>(this: roundtable::locks::Semaphore<R>, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Semaphore<R> { <roundtable::locks::Semaphore<R>>::note(this, note) }
-    fn acquire<R: roundtable::transport::Rpc>(this: &roundtable::locks::Semaphore<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::Semaphore<R>>::acquire(this) }
-    fn try_acquire<R: roundtable::transport::Rpc>(this: &roundtable::locks::Semaphore<R>) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard<R>, roundtable::locks::LockError>> + Send + use<R> { <roundtable::locks::Semaphore<R>>::try_acquire(this) }
-    fn _traits(it: roundtable::locks::Semaphore<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn lease(this: roundtable::locks::Semaphore, lease: std::time::Duration) -> roundtable::locks::Semaphore { <roundtable::locks::Semaphore>::lease(this, lease) }
+    fn wait(this: roundtable::locks::Semaphore, wait: std::time::Duration) -> roundtable::locks::Semaphore { <roundtable::locks::Semaphore>::wait(this, wait) }
+    fn note<N>(this: roundtable::locks::Semaphore, note: impl roundtable::keys::IntoBytes<N>) -> roundtable::locks::Semaphore { <roundtable::locks::Semaphore>::note(this, note) }
+    fn acquire(this: &roundtable::locks::Semaphore) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::Semaphore>::acquire(this) }
+    fn try_acquire(this: &roundtable::locks::Semaphore) -> impl std::future::Future<Output = Result<roundtable::locks::LockGuard, roundtable::locks::LockError>> + Send + use<> { <roundtable::locks::Semaphore>::try_acquire(this) }
+    fn _traits(it: roundtable::locks::Semaphore) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1209,7 +1207,7 @@ const _: () = {
 
 const _: () = {
     fn builder() -> roundtable::nodes::ConnectionBuilder { <roundtable::nodes::Connection>::builder() }
-    fn client(this: &roundtable::nodes::Connection) -> roundtable::Client<roundtable::transport::Net> { <roundtable::nodes::Connection>::client(this) }
+    fn client(this: &roundtable::nodes::Connection) -> roundtable::Client { <roundtable::nodes::Connection>::client(this) }
     fn linked_node(this: &roundtable::nodes::Connection) -> Option<roundtable::swarm::NodeId> { <roundtable::nodes::Connection>::linked_node(this) }
     fn local_nodes(this: &roundtable::nodes::Connection) -> &[roundtable::swarm::NodeId] { <roundtable::nodes::Connection>::local_nodes(this) }
     async fn close(this: roundtable::nodes::Connection) { is_send(<roundtable::nodes::Connection>::close(this)).await }
@@ -1431,7 +1429,7 @@ const _: () = {
     fn all_accounts(this: roundtable::redis::Listener) -> roundtable::redis::Listener { <roundtable::redis::Listener>::all_accounts(this) }
     fn timeout(this: roundtable::redis::Listener, timeout: std::time::Duration) -> roundtable::redis::Listener { <roundtable::redis::Listener>::timeout(this, timeout) }
     fn tls(this: roundtable::redis::Listener, certificate: roundtable::tls::Certificate) -> roundtable::redis::Listener { <roundtable::redis::Listener>::tls(this, certificate) }
-    fn serve<R: roundtable::transport::Rpc>(this: roundtable::redis::Listener, client: &roundtable::Client<R>) -> roundtable::redis::Server { <roundtable::redis::Listener>::serve(this, client) }
+    fn serve(this: roundtable::redis::Listener, client: &roundtable::Client) -> roundtable::redis::Server { <roundtable::redis::Listener>::serve(this, client) }
     fn _traits(it: roundtable::redis::Listener) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
@@ -1766,8 +1764,8 @@ const _: () = {
 };
 
 const _: () = {
-    async fn next<R: roundtable::transport::Rpc>(this: &mut roundtable::tickets::Invitation<R>) -> Result<roundtable::tickets::InvitationState, roundtable::Error> { is_send(<roundtable::tickets::Invitation<R>>::next(this)).await }
-    fn _traits(it: roundtable::tickets::Invitation<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    async fn next(this: &mut roundtable::tickets::Invitation) -> Result<roundtable::tickets::InvitationState, roundtable::Error> { is_send(<roundtable::tickets::Invitation>::next(this)).await }
+    fn _traits(it: roundtable::tickets::Invitation) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1846,16 +1844,16 @@ const _: () = {
 };
 
 const _: () = {
-    fn list<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::List { <roundtable::transactions::Attempt<R>>::list(this, key) }
-    fn set<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Set { <roundtable::transactions::Attempt<R>>::set(this, key) }
-    fn hash<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Hash { <roundtable::transactions::Attempt<R>>::hash(this, key) }
-    fn sorted_set<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::SortedSet { <roundtable::transactions::Attempt<R>>::sorted_set(this, key) }
-    fn json<R: roundtable::transport::Rpc, T: serde::de::DeserializeOwned>(this: &roundtable::transactions::Attempt<R>) -> roundtable::transactions::AttemptValues<T> { <roundtable::transactions::Attempt<R>>::json(this) }
-    async fn get<R: roundtable::transport::Rpc, K>(this: &roundtable::transactions::Attempt<R>, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<Vec<u8>>, roundtable::transactions::TransactionError> { is_send(<roundtable::transactions::Attempt<R>>::get(this, key)).await }
-    fn put<R: roundtable::transport::Rpc, K, V>(this: &roundtable::transactions::Attempt<R>, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>) { <roundtable::transactions::Attempt<R>>::put(this, key, value) }
-    fn put_with_ttl<R: roundtable::transport::Rpc, K, V>(this: &roundtable::transactions::Attempt<R>, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) { <roundtable::transactions::Attempt<R>>::put_with_ttl(this, key, value, ttl) }
-    fn delete<R: roundtable::transport::Rpc, K>(this: &roundtable::transactions::Attempt<R>, key: impl roundtable::keys::IntoBytes<K>) { <roundtable::transactions::Attempt<R>>::delete(this, key) }
-    fn _traits(it: roundtable::transactions::Attempt<roundtable::Net>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
+    fn list(this: &roundtable::transactions::Attempt, key: impl AsRef<[u8]>) -> roundtable::collections::List { <roundtable::transactions::Attempt>::list(this, key) }
+    fn set(this: &roundtable::transactions::Attempt, key: impl AsRef<[u8]>) -> roundtable::collections::Set { <roundtable::transactions::Attempt>::set(this, key) }
+    fn hash(this: &roundtable::transactions::Attempt, key: impl AsRef<[u8]>) -> roundtable::collections::Hash { <roundtable::transactions::Attempt>::hash(this, key) }
+    fn sorted_set(this: &roundtable::transactions::Attempt, key: impl AsRef<[u8]>) -> roundtable::collections::SortedSet { <roundtable::transactions::Attempt>::sorted_set(this, key) }
+    fn json<T: serde::de::DeserializeOwned>(this: &roundtable::transactions::Attempt) -> roundtable::transactions::AttemptValues<T> { <roundtable::transactions::Attempt>::json(this) }
+    async fn get<K>(this: &roundtable::transactions::Attempt, key: impl Send + roundtable::keys::IntoBytes<K>) -> Result<Option<Vec<u8>>, roundtable::transactions::TransactionError> { is_send(<roundtable::transactions::Attempt>::get(this, key)).await }
+    fn put<K, V>(this: &roundtable::transactions::Attempt, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>) { <roundtable::transactions::Attempt>::put(this, key, value) }
+    fn put_with_ttl<K, V>(this: &roundtable::transactions::Attempt, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) { <roundtable::transactions::Attempt>::put_with_ttl(this, key, value, ttl) }
+    fn delete<K>(this: &roundtable::transactions::Attempt, key: impl roundtable::keys::IntoBytes<K>) { <roundtable::transactions::Attempt>::delete(this, key) }
+    fn _traits(it: roundtable::transactions::Attempt) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1896,16 +1894,16 @@ const _: () = {
 };
 
 const _: () = {
-    fn require<R: roundtable::transport::Rpc, K>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, condition: roundtable::transactions::Condition) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::require(this, key, condition) }
-    fn get<R: roundtable::transport::Rpc, K>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::get(this, key) }
-    fn put<R: roundtable::transport::Rpc, K, V>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::put(this, key, value) }
-    fn put_with_ttl<R: roundtable::transport::Rpc, K, V>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::put_with_ttl(this, key, value, ttl) }
-    fn put_fenced<R: roundtable::transport::Rpc, K, V>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, token: roundtable::locks::FencingToken) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::put_fenced(this, key, value, token) }
-    fn delete<R: roundtable::transport::Rpc, K>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::delete(this, key) }
-    fn increment<R: roundtable::transport::Rpc, K>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, by: i64) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::increment(this, key, by) }
-    fn change<R: roundtable::transport::Rpc, K>(this: roundtable::transactions::Transaction<R>, key: impl roundtable::keys::IntoBytes<K>, change: roundtable::transactions::Change) -> roundtable::transactions::Transaction<R> { <roundtable::transactions::Transaction<R>>::change(this, key, change) }
-    async fn commit<R: roundtable::transport::Rpc>(this: roundtable::transactions::Transaction<R>) -> Result<roundtable::transactions::Committed, roundtable::transactions::TransactionError> { is_send(<roundtable::transactions::Transaction<R>>::commit(this)).await }
-    fn _traits(it: roundtable::transactions::Transaction<roundtable::Net>) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
+    fn require<K>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, condition: roundtable::transactions::Condition) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::require(this, key, condition) }
+    fn get<K>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::get(this, key) }
+    fn put<K, V>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::put(this, key, value) }
+    fn put_with_ttl<K, V>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, ttl: std::time::Duration) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::put_with_ttl(this, key, value, ttl) }
+    fn put_fenced<K, V>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, value: impl roundtable::keys::IntoBytes<V>, token: roundtable::locks::FencingToken) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::put_fenced(this, key, value, token) }
+    fn delete<K>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::delete(this, key) }
+    fn increment<K>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, by: i64) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::increment(this, key, by) }
+    fn change<K>(this: roundtable::transactions::Transaction, key: impl roundtable::keys::IntoBytes<K>, change: roundtable::transactions::Change) -> roundtable::transactions::Transaction { <roundtable::transactions::Transaction>::change(this, key, change) }
+    async fn commit(this: roundtable::transactions::Transaction) -> Result<roundtable::transactions::Committed, roundtable::transactions::TransactionError> { is_send(<roundtable::transactions::Transaction>::commit(this)).await }
+    fn _traits(it: roundtable::transactions::Transaction) -> impl Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1919,19 +1917,4 @@ const _: () = {
     fn outcome(this: &roundtable::transactions::TransactionError) -> roundtable::Outcome { <roundtable::transactions::TransactionError>::outcome(this) }
     fn is_retryable(this: &roundtable::transactions::TransactionError) -> bool { <roundtable::transactions::TransactionError>::is_retryable(this) }
     fn _traits(it: roundtable::transactions::TransactionError) -> impl Clone + From<roundtable::Error> + From<roundtable::KeyError> + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn _traits(it: roundtable::transport::AnyRpc) -> impl Clone + Send + Sync + Unpin + roundtable::transport::Rpc + std::fmt::Debug { it }
-};
-
-const _: () = {
-    fn listen_addresses(this: &roundtable::transport::Net) -> Vec<String> { <roundtable::transport::Net>::listen_addresses(this) }
-    fn announce(this: &roundtable::transport::Net, addresses: &[String]) -> Result<(), roundtable::nodes::AddressError> { <roundtable::transport::Net>::announce(this, addresses) }
-    fn announced_addresses(this: &roundtable::transport::Net) -> Vec<String> { <roundtable::transport::Net>::announced_addresses(this) }
-    fn _traits(it: roundtable::transport::Net) -> impl Clone + Send + Sync + Unpin + roundtable::transport::Rpc + std::fmt::Debug { it }
-};
-
-const _: () = {
-    fn _traits(it: roundtable::transport::NodeRpc) -> impl Clone + Send + Sync + Unpin + roundtable::transport::Erasable + roundtable::transport::Rpc + std::fmt::Debug { it }
 };

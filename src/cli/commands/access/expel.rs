@@ -87,7 +87,8 @@ impl Expel {
         if self.force {
             return Ok(());
         }
-        match count_without_majority(client, &view, &statuses, Some(node), client.deadline()).await {
+        match count_without_majority(client, &view, &statuses, Some(node), client.internal().deadline()).await
+        {
             0 => Ok(()),
             stuck => Err(Failure::new(
                 Code::NoQuorum,

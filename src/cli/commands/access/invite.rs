@@ -70,7 +70,7 @@ impl Command for Invite {
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let (session, node) = connect_to_main(target).await?;
-        let ticket = session.client.ask(node, JoinTicket).await?.0;
+        let ticket = session.client.internal().ask(node, JoinTicket).await?.0;
         let addresses = remote_addresses(&ticket);
         if addresses.is_empty() {
             let cure = match target.service() {

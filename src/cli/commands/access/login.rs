@@ -212,7 +212,7 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
             None => failure,
         }
     })?;
-    let client = connection.client().erased().with_deadline(target.timeout);
+    let client = connection.client().with_deadline(target.timeout);
     let view = client.view().await?;
     if ticket.rights == Rights::Member && ticket.secret.is_some() {
         // A ticket of its own outlasts a new secret, and can be revoked alone.

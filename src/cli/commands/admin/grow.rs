@@ -74,9 +74,9 @@ impl Command for Grow {
 
 impl Grow {
     async fn double(client: &Client, partitions: u32) -> Result<u32, Failure> {
-        let grown = client.grow_from(Some(partitions));
+        let grown = client.internal().grow_from(Some(partitions));
         let reminder = async {
-            tokio::time::sleep(2 * client.deadline()).await;
+            tokio::time::sleep(2 * client.internal().deadline()).await;
             note(&format!(
                 "still splitting {}; `roundtable members` shows whether a node is missing or full",
                 units::partitions(partitions as usize)

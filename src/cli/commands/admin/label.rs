@@ -41,7 +41,7 @@ impl Command for Label {
         let set = set.map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
         let session = connect(target).await?;
         let node = chosen(&session, self.node.as_deref(), "label").await?;
-        let asked = session.client.ask(node, ChangeLabels { set, unset: self.unset }).await;
+        let asked = session.client.internal().ask(node, ChangeLabels { set, unset: self.unset }).await;
         let labels = asked.map_err(|error| failure_of(&session, node, error))?;
         let text = || {
             if labels.is_empty() {

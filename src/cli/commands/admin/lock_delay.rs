@@ -33,7 +33,7 @@ impl LockDelay {
             note("locks are granted from now on");
             return Ok(Some(Duration::ZERO));
         }
-        let delay = client.lock_delay().await;
+        let delay = client.internal().lock_delay().await;
         match &delay {
             Ok(Duration::ZERO) => {}
             Ok(left) => note(&format!(

@@ -25,7 +25,7 @@ impl Command for Reinstate {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let node = chosen(&session, self.node.as_deref(), "reinstate").await?;
-        let asked = session.client.ask(node, roundtable_wire::Reinstate).await;
+        let asked = session.client.internal().ask(node, roundtable_wire::Reinstate).await;
         let had_given_way = asked.map_err(|error| failure_of(&session, node, error))?;
         let what = if had_given_way { "serves again" } else { "had not given way, so nothing was changed" };
         Ok(output.answer(

@@ -141,8 +141,10 @@ impl Restore {
                 bar.set_message(format!("restoring: {}", counted(progress.keys, "key")));
             }
         };
-        let summary =
-            client.restore_as(&mut file, mode, TimeOff::ignored_if(self.ignore_time_off), progress).await?;
+        let summary = client
+            .internal()
+            .restore_as(&mut file, mode, TimeOff::ignored_if(self.ignore_time_off), progress)
+            .await?;
         bar.finish_and_clear();
         let took = start.elapsed();
         warn_if_stale(summary.stale, &summary.missing);

@@ -119,7 +119,7 @@ impl Command for Sort {
                 Self::through_command(client, is_scratch, passage, order, &to).await
             };
             let can_repeat = inputs.iter().all(|input| input.location.is_ordinary_file());
-            let is_scratch = can_repeat && client.allows_scratch().await;
+            let is_scratch = can_repeat && client.internal().allows_scratch().await;
             let (sorted, is_alone) = match &to {
                 // Only a file stays hidden until its last record is verified.
                 Location::File(file) if is_scratch && to.is_ordinary_file() => {

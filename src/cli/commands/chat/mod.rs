@@ -279,7 +279,11 @@ impl Talk {
             }
             ChatInput::Incr { key, by } => client.increment(key, by).await?.to_string(),
             ChatInput::Get { key } => {
-                let entry = client.get_any(key.as_bytes()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
+                let entry = client
+                    .internal()
+                    .get_any(key.as_bytes())
+                    .await?
+                    .ok_or_else(|| not_found(key.as_bytes()))?;
                 let left =
                     entry.ttl_ms.map(|ms| format!(", {} left", units::duration(Duration::from_millis(ms))));
                 format!(
@@ -475,7 +479,7 @@ async fn scan(client: &Client, prefix: &str) -> Result<Option<String>, Error> {
     let own = room::PREFIX.as_bytes();
     let mut skips_own = !prefix.starts_with(room::PREFIX);
     let list = |after| {
-        client.list_keys(
+        client.internal().list_keys(
             prefix.as_bytes(),
             ListOptions { after, limit: Some(MAX_SHOWN + 1), ..ListOptions::default() },
         )

@@ -312,7 +312,7 @@ mod tests {
     #[tokio::test]
     async fn all_listeners_get_the_same_messages_in_order() {
         let node = alone().await;
-        let room = Room::new(node.client().erased(), "tea");
+        let room = Room::new(node.client(), "tea");
         let mut early = room.listen().await.expect("listening");
         for (number, text) in [(1, "one"), (2, "two"), (3, "three")] {
             assert_eq!(say(&room, text).await, number);
@@ -332,7 +332,7 @@ mod tests {
     #[tokio::test]
     async fn a_newcomer_sees_the_last_messages_only() {
         let node = alone().await;
-        let room = Room::new(node.client().erased(), "tea");
+        let room = Room::new(node.client(), "tea");
         for number in 1..=HISTORY + 5 {
             say(&room, &number.to_string()).await;
         }
@@ -386,7 +386,7 @@ mod tests {
     #[tokio::test]
     async fn a_number_whose_writer_died_is_skipped() {
         let node = alone().await;
-        let client = node.client().erased();
+        let client = node.client();
         let room = Room::new(client.clone(), "tea");
         let mut listener = room.listen().await.expect("listening");
         client.increment("chat/tea/head", 1).await.expect("a number without a message");
@@ -398,7 +398,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_that_is_not_written_takes_no_number() {
         let node = alone().await;
-        let room = Room::new(node.client().erased(), "tea");
+        let room = Room::new(node.client(), "tea");
         let text = "x".repeat(roundtable_state_machine::MAX_VALUE_BYTES);
         room.say(&ChatMessage { nick: "ada".to_owned(), text, from: 1, age_ms: None })
             .await
@@ -410,7 +410,7 @@ mod tests {
     #[tokio::test]
     async fn people_come_and_go() {
         let node = alone().await;
-        let room = Room::new(node.client().erased(), "tea");
+        let room = Room::new(node.client(), "tea");
         room.be_present("bob", 2).await.expect("present");
         room.be_present("ada", 1).await.expect("present");
         assert_eq!(room.who().await.expect("answered"), ["ada", "bob"]);

@@ -35,7 +35,8 @@ impl Watches {
                 "not watched: a chat has at most {MAX_WATCHES} watches; /unwatch ends one"
             )));
         }
-        let mut watcher = Watcher::new(session.client.of_all_kinds(), prefix.clone().into_bytes(), false);
+        let mut watcher =
+            Watcher::new(session.client.internal().of_all_kinds(), prefix.clone().into_bytes(), false);
         // It lists the keys first.
         while !watcher.is_current() {
             watcher.step().await?;

@@ -76,7 +76,9 @@ impl Command for Del {
 /// Returns how many keys it removed.
 async fn delete_all(client: &Client, prefix: Vec<u8>) -> Result<u64, Failure> {
     let bar = counting("deleted", None);
-    let deleted = interruptible(client.delete_prefix_telling(prefix, &|count| bar.set_position(count))).await;
+    let deleted =
+        interruptible(client.internal().delete_prefix_telling(prefix, &|count| bar.set_position(count)))
+            .await;
     let deleted = deleted.map_err(|Failure { code, message, .. }| {
         let done = counted(bar.position(), "key");
         let message =

@@ -32,7 +32,7 @@ impl Command for Get {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let key = self.key.0;
-        let entry = client.get_any(&key).await.map_err(|error| match Failure::from(error) {
+        let entry = client.internal().get_any(&key).await.map_err(|error| match Failure::from(error) {
             failure if failure.code == Code::NoQuorum && !self.stale => Failure::new(
                 failure.code,
                 followed_by(&failure.message, "`get --stale` reads without a quorum."),

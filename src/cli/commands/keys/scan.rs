@@ -100,9 +100,14 @@ impl Scan {
         let entries = if self.live || self.stale {
             let limit = Some(if wanted.separator.is_some() { usize::MAX } else { limit });
             let options = ListOptions { limit, names_only: wanted.names_only, ..ListOptions::default() };
-            client.list_keys(self.prefix(), options).err_into().boxed()
+            client.internal().list_keys(self.prefix(), options).err_into().boxed()
         } else {
-            let listing = client.of_all_kinds().list_at_one_moment(&wanted, ListingSpool::default).await;
+            let listing = client
+                .internal()
+                .of_all_kinds()
+                .internal()
+                .list_at_one_moment(&wanted, ListingSpool::default)
+                .await;
             stream::iter(listing.map_err(naming_live)?)
                 .map_ok(|(key, entry)| (key.name, entry.into()))
                 .boxed()

@@ -27,7 +27,7 @@ impl Command for Ttl {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let key = self.key.0;
-        let entry = session.client.get_any(&key).await?.ok_or_else(|| not_found(&key))?;
+        let entry = session.client.internal().get_any(&key).await?.ok_or_else(|| not_found(&key))?;
         let left = entry.ttl_ms.map(Duration::from_millis);
         output.answer(
             || left.map_or_else(|| "never".to_owned(), units::duration),

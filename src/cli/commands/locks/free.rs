@@ -36,7 +36,7 @@ pub(super) async fn free(
     if !is_forced {
         return Err(Failure::new(Code::Usage, safe_ways(&shown, holder)));
     }
-    match client.release_claim(name.clone(), holder.claim).await {
+    match client.internal().release_claim(name.clone(), holder.claim).await {
         Ok(true) => {}
         Ok(false) => return Err(not_held()),
         Err(Error::Unknown) => {

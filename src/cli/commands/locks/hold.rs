@@ -174,7 +174,8 @@ async fn held_by_ancestor(name: &[u8], client: &Client) -> Result<Option<LockMod
     if claims.is_empty() {
         return Ok(None);
     }
-    let holders = client.lock_state_through_outages(name).await?.into_iter().flat_map(|lock| lock.holders);
+    let holders =
+        client.internal().lock_state_through_outages(name).await?.into_iter().flat_map(|lock| lock.holders);
     Ok(holders.filter(|it| claims.contains(&it.claim)).map(|it| it.mode).find(|mode| !is_permit(*mode)))
 }
 

@@ -74,7 +74,7 @@ impl Command for Locks {
 
 /// The lock delay that holds a lock back, if any.
 async fn delay(client: &Client, name: &[u8]) -> Option<String> {
-    let left = client.delay_of_lock(name).await;
+    let left = client.internal().delay_of_lock(name).await;
     (!left.is_zero()).then(|| explained(left))
 }
 

@@ -13,8 +13,9 @@ const ASK_LIMIT: Duration = Duration::from_secs(1);
 
 /// What is left of the delay, if any partition has one.
 pub(crate) async fn left(client: &Client) -> Option<Duration> {
-    let client = client.with_deadline(client.deadline().min(ASK_LIMIT)).with_quorum_wait(Duration::ZERO);
-    client.lock_delay().await.ok().filter(|left| !left.is_zero())
+    let client =
+        client.with_deadline(client.internal().deadline().min(ASK_LIMIT)).with_quorum_wait(Duration::ZERO);
+    client.internal().lock_delay().await.ok().filter(|left| !left.is_zero())
 }
 
 pub(crate) fn text(left: Duration) -> String {

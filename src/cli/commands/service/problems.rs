@@ -44,7 +44,7 @@ pub(crate) struct Findings {
 pub(super) async fn in_swarm(record: &Record, patience: Duration) -> Findings {
     let until = Instant::now() + patience;
     let Some((connection, node)) = reach(record, ANSWER_LIMIT).await else { return Findings::default() };
-    let client = connection.client().erased().with_deadline(ANSWER_LIMIT);
+    let client = connection.client().with_deadline(ANSWER_LIMIT);
     loop {
         let found = look(&client, node).await;
         if (found.problems.is_empty() && found.is_complete) || Instant::now() >= until {

@@ -82,7 +82,7 @@ impl NodeService {
 /// The swarm as the service's node sees it, if that answers.
 async fn look(record: &Record) -> Option<Checkup> {
     let (connection, _) = reach(record, ANSWER_LIMIT).await?;
-    let client = connection.client().erased().with_deadline(ANSWER_LIMIT);
+    let client = connection.client().with_deadline(ANSWER_LIMIT);
     Some(Checkup::look(&client, named_view(&client).await.ok()?, Purpose::Quorum).await)
 }
 

@@ -44,7 +44,7 @@ async fn a_write_happens_once_whichever_attempt_meets_the_split() {
 async fn a_doubling_that_another_client_has_done_is_not_repeated() {
     let (net, client) = filled(2, 1).await;
     net.grow();
-    assert_eq!(client.grow_from(Some(2)).await, Ok(4));
+    assert_eq!(client.internal().grow_from(Some(2)).await, Ok(4));
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,7 +142,7 @@ fn locks_stay_held_and_their_queues_keep_their_order() {
 #[tokio::test(start_paused = true)]
 async fn a_page_without_progress_ends_a_list() {
     let (_net, client) = filled(1, 3).await;
-    let partition = client.known_view().await.unwrap().partition_of(b"");
+    let partition = client.internal().known_view().await.unwrap().partition_of(b"");
     let query = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1 };
     let read =
         |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };

@@ -594,7 +594,7 @@ async fn a_quiet_client_learns_of_new_members_and_dials_all_that_it_has_known() 
     let net = Net::new();
     net.world().linked = vec![node(1)];
     let client = net.client();
-    client.keep_view_current();
+    client.internal().keep_view_current();
     for members in [1..=1, 1..=6, 1..=3] {
         net.world().members = members;
         sleep(MAX_DEADLINE).await;

@@ -169,7 +169,7 @@ async fn so_do_the_errors_of_jobs_backups_and_admin_calls() {
     };
     net.cut(true);
     assert_eq!(errors().await, [Some((Outcome::NotApplied, true)); 6]);
-    client.end_at_once();
+    client.internal().end_at_once();
     assert_eq!(errors().await, [Some((Outcome::NotApplied, false)); 6]);
 
     // Of the calls that may have been applied, only those that resume are safe to repeat.

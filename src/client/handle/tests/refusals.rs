@@ -40,9 +40,9 @@ async fn a_write_waits_for_the_floor_and_then_names_the_way_there() {
     set_level(Level::TWO);
     let refused = client.register("key", "").await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("`roundtable upgrade finish` with version 0.1.10"), "{refused}");
-    assert!(began.elapsed() >= client.deadline());
+    assert!(began.elapsed() >= client.internal().deadline());
     let raise = async {
-        sleep(client.deadline() / 2).await;
+        sleep(client.internal().deadline() / 2).await;
         set_level(Level::FLOOR);
     };
     assert!(tokio::join!(client.register("key", "").into_future(), raise).0.is_ok());

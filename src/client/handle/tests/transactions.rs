@@ -173,7 +173,7 @@ async fn a_transaction_without_changes_has_no_unknown_outcome() {
 #[tokio::test(start_paused = true)]
 async fn partitions_have_a_common_moment_while_clients_write() {
     let client = Net::new().client();
-    let view = client.map().await.unwrap();
+    let view = client.internal().map().await.unwrap();
     let (a, b) = apart();
     let partitions = [&a, &b].map(|key| view.partition_of(key.as_bytes()));
     let writes = async {
@@ -225,7 +225,7 @@ async fn a_transaction_that_is_dropped_at_any_await_leaves_no_lock_and_no_lease(
     let (net, (a, b)) = (Net::new(), apart());
     let client = net.client();
     for after in 0..12 {
-        client.note_contended(a.as_bytes());
+        client.internal().note_contended(a.as_bytes());
         drop(tokio::time::timeout(after * MS, lengthen(&client, [&a, &b])).await);
         sleep(5 * MS).await;
         assert!(net.is_free(), "dropped after {after} ms");

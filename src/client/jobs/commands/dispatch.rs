@@ -119,12 +119,12 @@ impl<'a> Dispatch<'a> {
         progress: &mut (dyn FnMut(JobProgress) + Send),
     ) -> Result<JobSummary, JobError> {
         let client = &self.job.client;
-        let start = client.now();
+        let start = client.internal().now();
         let mut offered_at = start;
         self.ask_for_placement();
         loop {
             let linked = linked_workers(client, &self.placement);
-            let now = client.now();
+            let now = client.internal().now();
             if now.since(start) >= LATE_OFFER_LIMIT {
                 self.queue.await_offers(&[]);
             }
@@ -200,12 +200,12 @@ impl<'a> Dispatch<'a> {
             CommandCall { job: self.journal.job, name, record, cells, limits: self.job.limits, caller };
         self.asked.spawn(boxed(async move {
             let request = Request::Work { swarm, request: WorkRequest::Execute(call) };
-            Answer::Ran(node, task, client.rpc().call(node, request, ANSWER_LIMIT).await.into())
+            Answer::Ran(node, task, client.internal().rpc().call(node, request, ANSWER_LIMIT).await.into())
         }));
     }
 
     async fn take(&mut self, answer: Answer, linked: &[NodeId]) -> Result<(), JobError> {
-        let now = self.job.client.now();
+        let now = self.job.client.internal().now();
         match answer {
             Answer::Placement(placement) => {
                 self.placement = placement?;
@@ -268,7 +268,7 @@ impl<'a> Dispatch<'a> {
         if let Some(error) = error {
             *task.last = (Entry { error: Some(format!("on ..{}: {error}", node.short())), ..entry }, output);
             self.last_errors.insert(node, error);
-            self.queue.failed(node, task, linked, self.job.client.now());
+            self.queue.failed(node, task, linked, self.job.client.internal().now());
         } else {
             notices.extend(entry.version.and_then(|version| self.results.note_version(node, version)));
             self.journal.append(entry, &output).await.map_err(JobError::spool)?;
@@ -304,7 +304,7 @@ impl<'a> Dispatch<'a> {
         *task.last = (Entry { error: Some(error), ..self.entry(node, &task) }, Bytes::new());
         self.results.again += u64::from(task.attempts() > 0);
         self.queue.lost(node, task);
-        self.queue.pause(node, self.job.client.now());
+        self.queue.pause(node, self.job.client.internal().now());
     }
 
     fn entry(&self, node: NodeId, task: &Task) -> Entry {

@@ -171,7 +171,7 @@ async fn offers(
     name: Option<String>,
 ) -> Option<Vec<OfferedCommand>> {
     let asking = coordinator::ask(client, placement, node, WorkRequest::Offers { name });
-    match tokio::time::timeout(client.deadline(), asking).await {
+    match tokio::time::timeout(client.internal().deadline(), asking).await {
         Ok(Ok(WorkResponse::Offers(offers))) => Some(offers),
         _ => None,
     }

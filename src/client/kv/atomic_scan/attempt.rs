@@ -108,7 +108,8 @@ impl<'a, S: Storage> Attempt<'a, S> {
     ) -> Result<Self, Error> {
         let selection = Selection { database: wanted.database, prefix: wanted.prefix.clone(), last: None };
         selection.check()?;
-        let parts = client.known_view().await?.partitions().map(|part| (part, Part::default())).collect();
+        let parts =
+            client.internal().known_view().await?.partitions().map(|part| (part, Part::default())).collect();
         let state = Mutex::new(State { selection, parts, runs: Runs::new(storage), deleted: 0 });
         let reader = lock(&client.shared.router.rng).random();
         Ok(Self { client: linearizable(client.clone()), wanted, limit, reader, state })
@@ -128,18 +129,19 @@ impl<'a, S: Storage> Attempt<'a, S> {
     /// Lists the keys, and fetches their changes until a round is quiet.
     pub(super) async fn run(&self) -> Result<(), Stop<S::Error>> {
         let client = &self.client;
-        let mut until = client.now() + client.deadline();
+        let mut until = client.internal().now() + client.internal().deadline();
         let mut rounds = 0;
         let mut renewals = 0;
         let mut lease_factor = 1_u32;
         let mut pauses = PAUSES;
         loop {
-            let began = client.now();
+            let began = client.internal().now();
             let mut round = self.round(None).await?;
             rounds += 1;
             if !round.is_quiet && rounds >= FREE_ROUNDS && self.is_listed() {
-                let lease =
-                    (FIRST_LEASE + 4 * client.now().since(began)).saturating_mul(lease_factor).min(MAX_LEASE);
+                let lease = (FIRST_LEASE + 4 * client.internal().now().since(began))
+                    .saturating_mul(lease_factor)
+                    .min(MAX_LEASE);
                 if lease <= round.lease {
                     round = self.rounds_with_lease(lease).await?;
                     lease_factor = lease_factor.saturating_mul(2);
@@ -151,7 +153,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
             if round.is_quiet && is_listed {
                 return Ok(());
             }
-            if rounds >= MIN_ROUNDS && client.now() >= until {
+            if rounds >= MIN_ROUNDS && client.internal().now() >= until {
                 let error = if is_listed { ScanError::KeptChanging } else { ScanError::Unconfirmed };
                 return Err(Stop::Failed(ScanFailure::from(error).into()));
             }
@@ -159,7 +161,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
                 self.list_and_drain().await?;
                 renewals += 1;
                 if renewals <= MAX_RENEWALS {
-                    until = client.now() + client.deadline();
+                    until = client.internal().now() + client.internal().deadline();
                     rounds = 0;
                 } else {
                     self.back_off(&mut pauses).await;
@@ -211,7 +213,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
         mut lease: Option<PrefixLease>,
     ) -> Result<Round, Stop<S::Error>> {
         let failed = |error: Error| Stop::Failed(error.into());
-        let client = self.client.of_all_kinds().for_bulk();
+        let client = self.client.internal().of_all_kinds().internal().for_bulk();
         let mut round = Round::EMPTY;
         for _ in 0..MAX_PAGES {
             let query = {
@@ -223,7 +225,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
                     lease: lease.take(),
                 }
             };
-            let page = match client.read_at(partition, Query::Changed(query.into())).await {
+            let page = match client.internal().read_at(partition, Query::Changed(query.into())).await {
                 Ok(Answer::Changed(page)) => *page,
                 Ok(_) => return Err(failed(unexpected())),
                 Err(Error::Split) => {

@@ -36,7 +36,7 @@ pub use runs::{Item, Listing, Storage};
 
 use super::listing::ListBudget;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use crate::handle::{Client, Error, Outcome};
+use crate::handle::{Client, Error, InternalClient, Outcome};
 use attempt::{Attempt, Stop};
 use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
@@ -144,7 +144,7 @@ impl Wanted {
 }
 
 /// # Listings of one moment
-impl<R: Rpc> Client<R> {
+impl Client {
     /// All keys that begin with `prefix` (empty: all), in byte order, as they were at one moment during the call. So it
     /// shows each transaction whole or not at all. Only keys that expire meanwhile may go at different moments.
     ///
@@ -167,9 +167,9 @@ impl<R: Rpc> Client<R> {
         &self,
         prefix: impl IntoBytes<P>,
     ) -> Result<Vec<(Vec<u8>, Entry)>, ScanError> {
-        let client = self.erased();
+        let client = self.clone();
         let wanted = Wanted::prefix(&bytes_of(prefix));
-        let listing = boxed(client.list_at_one_moment(&wanted, InMemory::default)).await;
+        let listing = boxed(client.internal().list_at_one_moment(&wanted, InMemory::default)).await;
         let mut all = Vec::new();
         let mut bytes = 0;
         for found in listing.map_err(|failure| failure.error)? {
@@ -184,17 +184,17 @@ impl<R: Rpc> Client<R> {
     }
 }
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// Lists the keys that this client can show, as they were at one moment. `storage` makes an empty place for them.
-    #[doc(hidden)]
     pub async fn list_at_one_moment<S: Storage>(
-        &self,
+        self,
         wanted: &Wanted,
         storage: impl Fn() -> S,
     ) -> Result<Listing<S>, S::Error> {
         let mut limit = wanted.limit;
         loop {
-            let attempt = Attempt::new(self, wanted, limit, storage()).await?;
+            let attempt = Attempt::new(self.client, wanted, limit, storage()).await?;
             match boxed(attempt.run()).await {
                 Ok(()) => return attempt.finish(),
                 Err(Stop::TooFew { listed }) => limit = Some(listed.saturating_mul(2)),
@@ -202,7 +202,7 @@ impl Client {
                 Err(Stop::Failed(error)) => return Err(error),
             }
         }
-        Box::pin(older::list(self, wanted, storage)).await
+        Box::pin(older::list(self.client, wanted, storage)).await
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn list<S: Storage>(
     storage: impl Fn() -> S,
 ) -> Result<Listing<S>, S::Error> {
     let failure = |error| S::Error::from(ScanFailure { error, needs_upgrade: true });
-    let until = client.now() + client.deadline();
+    let until = client.internal().now() + client.internal().deadline();
     let mut pauses = PAUSES;
     let mut attempts = 0;
     let mut cause = ScanError::Unconfirmed;
@@ -75,7 +75,7 @@ pub(super) async fn list<S: Storage>(
             Err(error) => cause = error,
         }
         attempts += 1;
-        if attempts >= MIN_ATTEMPTS && client.now() >= until {
+        if attempts >= MIN_ATTEMPTS && client.internal().now() >= until {
             return Err(failure(cause));
         }
         attempt.back_off(&mut pauses).await;
@@ -84,9 +84,11 @@ pub(super) async fn list<S: Storage>(
 
 /// Whether a partition has used a database other than the first.
 async fn has_other_databases(client: &Client) -> Result<bool, Error> {
-    let sizes = |partition: PartitionRef| partition.in_parts(|part| client.read_at(part, Query::Sizes));
+    let sizes =
+        |partition: PartitionRef| partition.in_parts(|part| client.internal().read_at(part, Query::Sizes));
     let answers =
-        try_join_all(CONCURRENT_PARTITIONS, client.known_view().await?.partitions().map(sizes)).await?;
+        try_join_all(CONCURRENT_PARTITIONS, client.internal().known_view().await?.partitions().map(sizes))
+            .await?;
     Ok(!answers
         .iter()
         .flatten()
@@ -105,7 +107,7 @@ struct Marks {
 impl Marks {
     /// Lets every partition record its changes. The listing may begin when this has returned.
     async fn set(client: &Client, prefix: &[u8]) -> Result<Self, Error> {
-        let client = linearizable(client.of_all_kinds());
+        let client = linearizable(client.internal().of_all_kinds());
         let mut marks = Self { client, prefix: prefix.to_vec(), positions: Vec::new() };
         marks.positions = marks.mark_all().await?;
         Ok(marks)
@@ -145,7 +147,7 @@ impl Marks {
                 Err(error) => Err(error),
             }
         };
-        let mut unmarked: Vec<_> = self.client.known_view().await?.partitions().collect();
+        let mut unmarked: Vec<_> = self.client.internal().known_view().await?.partitions().collect();
         let mut positions = Vec::new();
         while !unmarked.is_empty() {
             let round = std::mem::take(&mut unmarked).into_iter().map(mark);

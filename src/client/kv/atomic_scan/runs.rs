@@ -242,7 +242,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_merge_has_the_latest_state_of_each_key() {
-        let partitions: Vec<_> = Net::new().client().known_view().await.unwrap().partitions().collect();
+        let partitions: Vec<_> =
+            Net::new().client().internal().known_view().await.unwrap().partitions().collect();
         for seed in 0..20 {
             let rng = &mut StdRng::seed_from_u64(seed);
             let mut version = 0;

@@ -117,7 +117,10 @@ pub struct Batches {
 impl Batches {
     /// They take turns with the other writes of this client.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.for_bulk().for_new_caller(), window: BatchWindow::new(SLICE_LIMITS).into() }
+        Self {
+            client: client.internal().for_bulk().internal().for_new_caller(),
+            window: BatchWindow::new(SLICE_LIMITS).into(),
+        }
     }
 
     /// Writes a round. Returns when no write is under way any more.
@@ -125,7 +128,7 @@ impl Batches {
         if writes.is_empty() {
             return;
         }
-        let mut rest = match self.client.known_view().await {
+        let mut rest = match self.client.internal().known_view().await {
             Ok(view) => in_turns(&view, writes).await.into_iter(),
             Err(error) => return job.fail(error),
         };
@@ -153,7 +156,7 @@ impl Batches {
             bytes += write.bytes();
             partitions.entry(partition).or_default().push(write);
         }
-        let start = lock(&self.window).begin(self.client.now());
+        let start = lock(&self.window).begin(self.client.internal().now());
         let count = partitions.len();
         let each = partitions.iter().map(|(partition, writes)| self.write_to(job, *partition, writes, count));
         let dropped: usize = join_all(ALL_AT_ONCE, each).await.into_iter().sum();
@@ -161,7 +164,7 @@ impl Batches {
             let mut window = lock(&self.window);
             // A batch may have to wait for the sync before its own.
             window.note_path(slowest * 2);
-            window.finish(start, bytes - dropped, self.client.now());
+            window.finish(start, bytes - dropped, self.client.internal().now());
         }
     }
 
@@ -183,7 +186,7 @@ impl Batches {
             match batch[..] {
                 [write] if write.continues() && job.drops(write) => dropped += write.bytes(),
                 [write] => self.write_alone(job, write).await,
-                _ => match self.client.write_within(partition, transaction(&batch)).await {
+                _ => match self.client.internal().write_within(partition, transaction(&batch)).await {
                     Ok(Reply::Transaction(Transacted::Committed { results })) => {
                         record_applied(job, &batch, &results);
                     }
@@ -219,7 +222,7 @@ impl Batches {
         if job.has_failed() {
             return job.record(write, WriteOutcome::Unsent);
         }
-        let outcome = match self.client.write(lone_operation(write)).await {
+        let outcome = match self.client.internal().write(lone_operation(write)).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 return record_applied(job, &[write], &results);
             }
@@ -341,7 +344,7 @@ async fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
     };
     let rows: Vec<_> = "aabbcCCaadd".chars().enumerate().map(row).collect();
     let net = crate::handle::testing::Net::of(roundtable_core::id::SwarmId(7), 1);
-    let view = net.client().known_view().await.unwrap();
+    let view = net.client().internal().known_view().await.unwrap();
     let order: Vec<_> = in_turns(&view, &rows).await.iter().map(|(_, row)| row.1).collect();
     assert_eq!(order, [0, 2, 1, 3, 4, 5, 6, 9, 10, 7, 8]);
 }

@@ -29,7 +29,7 @@ pub const MAX_ROUND_WRITES: usize = 16 * 1024;
 pub const MAX_ROUND_BYTES: usize = 8 << 20;
 
 /// # Many keys
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Sets many keys, **not as a transaction**: other clients see some before the others, and a failure leaves some
     /// written. Returns the number of pairs.
     ///
@@ -80,7 +80,7 @@ impl<R: Rpc> Client<R> {
         pairs: impl Iterator<Item: IntoPair<K, V>> + Send,
         ttl_ms: Option<u64>,
     ) -> Result<u64, BulkError> {
-        put_in_rounds(self.erased(), &mut pairs.fuse().map(IntoPair::bytes_of).map(Ok), ttl_ms).await
+        put_in_rounds(self.clone(), &mut pairs.fuse().map(IntoPair::bytes_of).map(Ok), ttl_ms).await
     }
 
     /// Deletes all keys that begin with `prefix`, **not as a transaction**: other clients see some gone before the others,
@@ -94,7 +94,7 @@ impl<R: Rpc> Client<R> {
     /// An empty prefix is refused, because it would delete all keys. The first failure stops the call, and the error says
     /// how many keys are deleted. To go on, call it again. A call that is cancelled leaves any part of the keys deleted.
     pub async fn delete_prefix<P>(&self, prefix: impl IntoBytes<P>) -> Result<u64, BulkError> {
-        self.erased().delete_prefix_telling(bytes_of(prefix), &|_| {}).await
+        self.clone().internal().delete_prefix_telling(bytes_of(prefix), &|_| {}).await
     }
 }
 

@@ -8,7 +8,7 @@ use futures::future::join;
 
 use super::batches::{Batches, BulkJob as _, SLICE_LIMITS};
 use super::tally::{BulkError, KeyTally};
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use crate::kv::listing::{ListBudget, Lister, Page, Rest};
 use crate::routing::map::PartitionRef;
 use roundtable_net::future::{Boxed, boxed, try_join_all};
@@ -24,16 +24,16 @@ const CONCURRENT_PAGES: usize = 64;
 /// The answers to deletes wait behind the pages, so these may never be far more than the link carries.
 const PAGE_LIMITS: BatchLimits = BatchLimits { max_growth: 2, ..SLICE_LIMITS };
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// [`Client::delete_prefix`], which tells `progress` from time to time how many keys it has deleted.
-    #[doc(hidden)]
     pub fn delete_prefix_telling<'a>(
-        &self,
+        self,
         prefix: Vec<u8>,
         progress: &'a (dyn Fn(u64) + Sync),
     ) -> Boxed<'a, Result<u64, BulkError>> {
         // A stale list could lack a key that was written before the call.
-        let client = self.with(|options| options.consistency = Consistency::Linearizable);
+        let client = self.client.with(|options| options.consistency = Consistency::Linearizable);
         boxed(async move {
             let tally = KeyTally::default();
             if let Err(error) = delete_in_rounds(&client, prefix, &tally, progress).await {
@@ -55,7 +55,8 @@ async fn delete_in_rounds(
     let lister = Lister::new(client, prefix, false, ListBudget::default()).within(PAGE_LIMITS);
     let batches = Batches::new(client);
     let mut deletes = Vec::new();
-    let mut open: Vec<_> = client.known_view().await?.partitions().map(|it| (it, Rest::default())).collect();
+    let mut open: Vec<_> =
+        client.internal().known_view().await?.partitions().map(|it| (it, Rest::default())).collect();
     let mut count = open.len();
     while !(open.is_empty() && deletes.is_empty() || tally.has_failed()) {
         let lists = open.drain(..count).map(|(partition, rest)| next_pages(&lister, partition, rest, count));

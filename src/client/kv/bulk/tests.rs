@@ -87,7 +87,7 @@ async fn run(client: &Client, step: &Step, in_batches: bool) -> String {
             }
         }
         Step::DeletePrefix(prefix) => {
-            let keys = client.list_keys(prefix.as_bytes(), ListOptions::default());
+            let keys = client.internal().list_keys(prefix.as_bytes(), ListOptions::default());
             for (key, _) in keys.try_collect::<Vec<_>>().await.unwrap() {
                 count += u64::from(client.delete(key).await.unwrap());
             }
@@ -113,7 +113,8 @@ async fn history(net: Net, steps: &[Step], in_batches: bool) -> Vec<String> {
         };
         history.push(join(run(&client, step, in_batches), split).await.0);
         split_after = if let Step::Split(pause) = step { Some(*pause) } else { None };
-        let keys: Vec<_> = client.list_keys(b"", ListOptions::default()).try_collect().await.unwrap();
+        let keys: Vec<_> =
+            client.internal().list_keys(b"", ListOptions::default()).try_collect().await.unwrap();
         let shown = keys.iter().map(|(key, entry)| (key, entry.kind, &entry.value, entry.ttl_ms.is_some()));
         history.push(format!("{:?}", shown.collect::<Vec<_>>()));
     }
@@ -500,7 +501,7 @@ async fn parts_that_are_dropped_do_not_make_a_slow_link_look_fast() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_fails_between_two_slices_learns_of_the_next_write_of_each_partition() {
     let (client, job) = (Net::new().client(), RowJob { outcomes: Mutex::default(), fails_after: 1 });
-    let view = client.known_view().await.unwrap();
+    let view = client.internal().known_view().await.unwrap();
     let rows: Vec<_> = (0..100).map(|key| row(&key.to_string(), 40_000, false)).collect();
     Batches::new(&client).write_round(&job, &rows).await;
     let outcomes = lock(&job.outcomes);

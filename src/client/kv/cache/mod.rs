@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 
-use crate::handle::{Client, ClientState, Error};
+use crate::handle::{Client, ClientState, Error, InternalClient};
 use crate::routing::call::unexpected;
 use keys::{CachedKeys, KeyCopy};
 use leases::CacheLeases;
@@ -154,7 +154,7 @@ impl<'a> OwnPut<'a> {
 }
 
 /// # Caches, collections, mirrors and typed values
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A clone with a cache of at most `bytes`, which its own clones share; 0: without one. [`Client::get`] answers from it
     /// without a round trip, and is still linearizable.
     ///
@@ -187,12 +187,6 @@ impl<R: Rpc> Client<R> {
         cache.map_or_default(|cache| CacheStats { bytes: cache.keys.bytes(), ..cache.stats })
     }
 
-    /// Counts the hits of the caches of all clients that share this one's session.
-    #[doc(hidden)]
-    pub fn cache_hits(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.shared.cache_hits)
-    }
-
     /// The cache that may answer for this key.
     pub(crate) fn cache_for(&self, name: &[u8]) -> Option<&SharedCache> {
         self.options.cache.as_ref().filter(|_| {
@@ -210,10 +204,10 @@ impl<R: Rpc> Client<R> {
     ) -> Result<Option<Entry>, Error> {
         // A loop of hits must let the renewals run.
         tokio::task::coop::consume_budget().await;
-        let now = self.now();
+        let now = self.internal().now();
         let (lookup, renew_at) = lock(cache).look_up(key, now);
         if let Some(node) = renew_at {
-            self.spawn(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node));
+            self.internal().spawn(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node));
         }
         let asking = match lookup {
             CacheLookup::Hit(entry) => {
@@ -223,7 +217,15 @@ impl<R: Rpc> Client<R> {
             CacheLookup::Ask(query) => Some(query),
             CacheLookup::Plain => None,
         };
-        self.erased().read_missed(cache, key, asking, plain, now).await
+        self.clone().read_missed(cache, key, asking, plain, now).await
+    }
+}
+
+#[doc(hidden)]
+impl InternalClient<'_> {
+    /// Counts the hits of the caches of all clients that share this one's session.
+    pub fn cache_hits(self) -> Arc<AtomicU64> {
+        Arc::clone(&self.client.shared.cache_hits)
     }
 }
 
@@ -238,15 +240,15 @@ impl Client {
     ) -> Boxed<'a, Result<Option<Entry>, Error>> {
         boxed(async move {
             if let Some(query @ Query::GetCached { read, .. }) = asking {
-                let answer = self.of_all_kinds().read(query).await?;
+                let answer = self.internal().of_all_kinds().internal().read(query).await?;
                 let entry = lock(cache).note_answer(key, Some(read), answer, asked)?;
                 // The queries differ in what they say of collections.
                 if keys::is_plain(entry.as_ref()) {
                     return Ok(entry);
                 }
-                self.options.deadline = (asked + self.deadline()).since(self.now());
+                self.options.deadline = (asked + self.internal().deadline()).since(self.internal().now());
             }
-            let answer = self.read(plain(key.clone())).await?;
+            let answer = self.internal().read(plain(key.clone())).await?;
             lock(cache).note_answer(key, None, answer, asked)
         })
     }

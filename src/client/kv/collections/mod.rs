@@ -31,14 +31,14 @@ use roundtable_state_machine::{
     Answer, Edited, Edits, Key, Operation, Part, Query, Reply, Transacted, joined, strings,
 };
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// One of the 16 databases of Redis clients. All other methods use database 0.
     ///
     /// # Errors
     /// If the number is above 15.
     pub fn database(&self, number: u8) -> Result<Database, Error> {
         let missing = |_| Error::Refused(format!("there is no database {number}: choose one from 0 to 15"));
-        Ok(Database { client: self.erased(), number: number.try_into().map_err(missing)? })
+        Ok(Database { client: self.clone(), number: number.try_into().map_err(missing)? })
     }
 
     /// The list at this key.
@@ -62,11 +62,11 @@ impl<R: Rpc> Client<R> {
     }
 
     fn first_database(&self) -> Database {
-        Database { client: self.erased(), number: roundtable_state_machine::Database::FIRST }
+        Database { client: self.clone(), number: roundtable_state_machine::Database::FIRST }
     }
 }
 
-impl<R: Rpc> Attempt<R> {
+impl Attempt {
     /// The list at this key, within the transaction. Its methods see the attempt's own changes, and those happen when the
     /// function has returned. They can't [wait](Take::wait), or fill a key that the attempt has deleted.
     ///
@@ -91,8 +91,7 @@ impl<R: Rpc> Attempt<R> {
     }
 
     fn handle(&self, key: &[u8], kind: Kind) -> KeyHandle {
-        let (attempt, client) = self.erased();
-        KeyHandle { attempt: Some(attempt), ..client.first_database().handle(key, kind) }
+        KeyHandle { attempt: Some(self.clone()), ..self.client.first_database().handle(key, kind) }
     }
 }
 
@@ -153,7 +152,7 @@ impl Database {
 
     async fn change(&self, key: &[u8], change: Change) -> Result<Vec<i64>, KeyError> {
         let part = Part { conditions: Vec::new(), changes: vec![(self.number.key(key), change)] };
-        match self.client.write(Operation::Transact { part }).await {
+        match self.client.internal().write(Operation::Transact { part }).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => Ok(results),
             other => Err(KeyError::new(key, other.err().unwrap_or_else(unexpected))),
         }
@@ -161,7 +160,7 @@ impl Database {
 
     fn handle(&self, key: impl AsRef<[u8]>, kind: Kind) -> KeyHandle {
         KeyHandle {
-            client: self.client.of_all_kinds(),
+            client: self.client.internal().of_all_kinds(),
             key: self.number.key(key.as_ref()),
             kind,
             attempt: None,
@@ -186,7 +185,7 @@ impl KeyHandle {
 
     /// The key's entry, without the elements of a large collection.
     async fn entry(&self) -> Result<Option<AnyEntry>, KeyError> {
-        match self.client.read(Query::GetIn { key: self.key.clone() }).await {
+        match self.client.internal().read(Query::GetIn { key: self.key.clone() }).await {
             Ok(Answer::Entry(entry)) => match entry.map(AnyEntry::from) {
                 Some(entry) if entry.kind != self.kind => Err(self.failed(KeyErrorKind::WrongKind)),
                 entry => Ok(entry),
@@ -202,8 +201,9 @@ impl KeyHandle {
             return self.returned(edited.map_err(|it| self.failed(it))?);
         }
         if action.verb().is_some() {
-            return self
-                .returned(self.client.edit(self.key.clone(), edits).await.map_err(|it| self.failed(it))?);
+            return self.returned(
+                self.client.internal().edit(self.key.clone(), edits).await.map_err(|it| self.failed(it))?,
+            );
         }
         let returned = self.read(None, action).await?;
         returned.map_or_else(|| self.returned(Collection::default().run_all(&edits, usize::MAX)), Ok)
@@ -213,7 +213,7 @@ impl KeyHandle {
     async fn read(&self, seen: Option<&AnyEntry>, action: Action<'_>) -> Result<Option<Returned>, KeyError> {
         let version = seen.map(|entry| entry.version);
         let each = vec![Edits::of(self.kind, action)];
-        let tried = self.client.try_edits(self.key.clone(), version, Edits::default(), each).await;
+        let tried = self.client.internal().try_edits(self.key.clone(), version, Edits::default(), each).await;
         tried.map_err(|error| self.failed(error))?.pop().map(|edited| self.returned(edited)).transpose()
     }
 
@@ -255,7 +255,7 @@ impl KeyHandle {
 
     /// The elements of a span at one moment, as [`strings`].
     async fn range(&self, span: Span<'_>) -> Result<Vec<u8>, KeyError> {
-        let until = self.client.now() + self.client.deadline();
+        let until = self.client.internal().now() + self.client.internal().deadline();
         let rest = |skip| Action::Range { span, reverse: false, skip, limit: u64::MAX };
         if self.attempt.is_some() {
             // The attempt reads each page at the same version.
@@ -279,7 +279,7 @@ impl KeyHandle {
                 let Some(count) = page.number else { return Ok(all) };
                 skip += count.unsigned_abs();
             }
-            if self.client.now() >= until {
+            if self.client.internal().now() >= until {
                 return Err(self.failed(Error::Locked));
             }
         }

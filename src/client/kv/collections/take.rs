@@ -62,12 +62,12 @@ impl Take {
             if self.list.attempt.is_some() {
                 return Err(self.list.refused("a transaction cannot wait for an element"));
             }
-            let began = client.now();
-            let position = client.queue_position_since(Clock::unix_ms().saturating_mul(1000));
+            let began = client.internal().now();
+            let position = client.internal().queue_position_since(Clock::unix_ms().saturating_mul(1000));
             let _waiting = ListWait { list: &self.list, position };
             let element =
                 Watch::Elements { key: key.clone(), want: Some(Want::Element(Kind::List)), place: position };
-            while let Some(left) = self.wait.checked_sub(client.now().since(began))
+            while let Some(left) = self.wait.checked_sub(client.internal().now().since(began))
                 && let Ok(woken) = timeout(left, client.wait_until(&element)).await
             {
                 woken.map_err(|error| self.list.failed(error))?;
@@ -109,9 +109,9 @@ impl Drop for ListWait<'_> {
     fn drop(&mut self) {
         let key = self.list.key.clone();
         let position = self.position;
-        self.list
-            .client
-            .clean_up(async move |client| drop(client.wait_for_elements(key, None, position).await));
+        self.list.client.clean_up(async move |client| {
+            drop(client.internal().wait_for_elements(key, None, position).await)
+        });
     }
 }
 

@@ -44,7 +44,7 @@ pub fn other_databases(
         return stream::empty().boxed();
     }
     let reader = Reader {
-        client: client.of_all_kinds(),
+        client: client.internal().of_all_kinds(),
         prefix: prefix.to_vec(),
         pages: Vec::new(),
         unread: Vec::new().into_iter(),
@@ -66,11 +66,11 @@ impl Reader {
     ) -> Result<Self, Error> {
         let partitions = match partitions {
             Some(partitions) => partitions,
-            None => self.client.known_view().await?.partitions().collect(),
+            None => self.client.internal().known_view().await?.partitions().collect(),
         };
         let client = &self.client;
         let in_use = |partition| async move {
-            let sizes = match client.read_at(partition, Query::Sizes).await {
+            let sizes = match client.internal().read_at(partition, Query::Sizes).await {
                 Ok(Answer::Sizes { sizes, .. }) => Some(sizes),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Split) => None,
@@ -98,7 +98,7 @@ impl Reader {
         }
         let client = &self.client;
         let read = |key: Key| async move {
-            match client.read(Query::GetIn { key: key.clone() }).await? {
+            match client.internal().read(Query::GetIn { key: key.clone() }).await? {
                 Answer::Entry(entry) => Ok(entry.map(|entry| (key, entry))),
                 _ => Err(unexpected()),
             }
@@ -112,7 +112,7 @@ impl Reader {
         let Names { database, partition, listing, .. } = page;
         let query =
             Query::Names { database, prefix: self.prefix.clone(), after: page.after.clone(), listing };
-        match self.client.read_at(partition, query).await {
+        match self.client.internal().read_at(partition, query).await {
             Ok(Answer::Names { names, listing }) => {
                 let last = listing.and(names.last());
                 self.pages.extend(last.map(|last| Names {

@@ -27,7 +27,7 @@ pub use databases::other_databases;
 pub use sorted::ListOptions;
 pub(crate) use sorted::sorted;
 
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::unexpected;
 use crate::routing::map::{self, PartitionRef};
 use roundtable_core::mutation::{Mutation, planted};
@@ -109,7 +109,7 @@ pub(crate) struct Lister {
 impl Lister {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, with_values: bool, budget: ListBudget) -> Self {
         Self {
-            client: client.of_all_kinds(),
+            client: client.internal().of_all_kinds(),
             prefix,
             with_values,
             budget,
@@ -176,13 +176,13 @@ impl Lister {
         if planted(Mutation::ListingIgnoresTime) {
             return self.request_page(&self.client, partition, rest, size).await;
         }
-        let start = lock(&self.progress).window.begin(self.client.now());
-        let mut client = self.client.for_bulk();
+        let start = lock(&self.progress).window.begin(self.client.internal().now());
+        let mut client = self.client.internal().for_bulk();
         loop {
             let result = self.request_page(&client, partition, rest, size).await;
             let mut progress = lock(&self.progress);
-            let now = client.now();
-            let left = (progress.last_page_at + self.client.deadline()).since(now);
+            let now = client.internal().now();
+            let left = (progress.last_page_at + self.client.internal().deadline()).since(now);
             match result {
                 Ok(page) => {
                     progress.window.finish(start, page.entries.iter().map(bytes_of).sum(), now);
@@ -190,7 +190,7 @@ impl Lister {
                     return Ok(page);
                 }
                 // Other pages have had the link meanwhile.
-                Err(Error::TimedOut) if left > self.client.deadline() / 10 => {
+                Err(Error::TimedOut) if left > self.client.internal().deadline() / 10 => {
                     client = client.with_deadline(left);
                 }
                 Err(error) => return Err(error),
@@ -209,7 +209,7 @@ impl Lister {
         let after = rest.after.clone();
         let with_values = self.with_values;
         let query = Query::List { prefix, after, size, with_values };
-        let Answer::Listed { entries, next } = client.read_at(partition, query).await? else {
+        let Answer::Listed { entries, next } = client.internal().read_at(partition, query).await? else {
             return Err(unexpected());
         };
         // A page that makes no progress would be requested forever.
@@ -231,12 +231,12 @@ impl Lister {
     }
 }
 
-impl Client {
+#[doc(hidden)]
+impl InternalClient<'_> {
     /// The next keys of one partition that begin with `prefix`, in order, and whether more follow.
     /// Passes over envelopes, unless the client takes them. Only the last page can be empty.
-    #[doc(hidden)]
     pub async fn page_of(
-        &self,
+        self,
         partition: PartitionRef,
         prefix: &[u8],
         after: &[u8],
@@ -250,7 +250,7 @@ impl Client {
             let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
             let (mut entries, more) = client.read_page(partition, &after, &query, read).await?;
             after = entries.last().map_or_default(|(key, _)| key.clone());
-            entries.retain(|(_, entry)| self.can_show(entry));
+            entries.retain(|(_, entry)| self.client.can_show(entry));
             if !entries.is_empty() || !more {
                 return Ok((entries, more));
             }

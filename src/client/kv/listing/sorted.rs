@@ -118,7 +118,7 @@ impl Merge {
         let part = |partition| Part { partition, held: VecDeque::new(), rest: Some(Rest::default()) };
         let partitions = match partitions {
             Some(partitions) => partitions,
-            None => client.known_view().await?.partitions().collect(),
+            None => client.internal().known_view().await?.partitions().collect(),
         };
         Ok(Self {
             parts: partitions.into_iter().map(part).collect(),

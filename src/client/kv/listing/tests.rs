@@ -24,7 +24,7 @@ fn tagged(number: usize) -> String {
 
 async fn filled(count: usize, name: fn(usize) -> String, value_bytes: usize) -> (Net, Client) {
     let net = Net::of(SwarmId::new(7 << 32), u32::try_from(PARTITIONS).unwrap());
-    let client = net.client().erased();
+    let client = net.client();
     for number in 0..count {
         client.put(name(number), vec![7; value_bytes]).await.unwrap();
     }
@@ -37,11 +37,17 @@ fn first(limit: usize) -> ListOptions {
 
 /// Checks that a listing has the first so many keys. Returns the bytes of all answers, and the rounds.
 async fn cost(net: &Net, options: ListOptions, count: usize, name: fn(usize) -> String) -> (usize, u128) {
-    let client = net.client().erased();
-    client.known_view().await.unwrap();
+    let client = net.client();
+    client.internal().known_view().await.unwrap();
     let (bytes, began) = (net.world().read_bytes, Instant::now());
-    let found: Vec<_> =
-        client.list_keys(b"key", options).take(count).map_ok(|(key, _)| key).try_collect().await.unwrap();
+    let found: Vec<_> = client
+        .internal()
+        .list_keys(b"key", options)
+        .take(count)
+        .map_ok(|(key, _)| key)
+        .try_collect()
+        .await
+        .unwrap();
     assert!(found.into_iter().eq((0..count).map(|number| name(number).into_bytes())));
     (net.world().read_bytes - bytes, began.elapsed().as_millis() / MS.as_millis())
 }
@@ -108,7 +114,7 @@ async fn listings_that_nobody_reads_stay_within_their_budget_and_stop_no_other()
         let (mut lists, mut watches) = (Vec::new(), Vec::new());
         let others_go_on = async {
             for _ in 0..stalled {
-                lists.push(client.list_keys(b"key", all()));
+                lists.push(client.internal().list_keys(b"key", all()));
                 watches.push(watcher().into_any_changes());
                 lists.last_mut().unwrap().try_next().await.unwrap();
                 watches.last_mut().unwrap().try_next().await.unwrap();

@@ -27,7 +27,7 @@ use roundtable_state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::strings;
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The keys as values of your type. They are stored as JSON, which the shell and other languages can read and write.
     ///
     /// A value that JSON would change is refused: an infinite float, NaN, or a `Some` that would be `null`. So is one that
@@ -43,12 +43,12 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn json<T: DeserializeOwned>(&self) -> Values<T> {
-        Values { client: self.erased(), decode: |entry| from_json(&entry) }
+        Values { client: self.clone(), decode: |entry| from_json(&entry) }
     }
 
     /// The keys of every kind, including the collections that [`Client::scan`] and [`Client::watch`] pass over.
     pub fn values(&self) -> Values<Contents> {
-        Values { client: self.erased(), decode: |entry| Ok(Contents::of(entry)) }
+        Values { client: self.clone(), decode: |entry| Ok(Contents::of(entry)) }
     }
 }
 
@@ -97,7 +97,7 @@ impl<T: 'static> Values<T> {
     /// As [`Values::get`].
     pub async fn get_versioned(&self, key: impl AsRef<[u8]>) -> Result<Option<(T, Version)>, KeyError> {
         let key = key.as_ref();
-        let entry = self.client.get_any(key).await.map_err(|error| KeyError::new(key, error))?;
+        let entry = self.client.internal().get_any(key).await.map_err(|error| KeyError::new(key, error))?;
         let Some(entry @ AnyEntry { version, .. }) = entry else { return Ok(None) };
         Ok(Some((self.decode(key, entry)?, version)))
     }
@@ -107,7 +107,7 @@ impl<T: 'static> Values<T> {
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(Vec<u8>, T), KeyError>> {
         let values = self.clone();
         let prefix = prefix.as_ref().to_vec();
-        let entries = self.client.list_keys(&prefix, ListOptions::default()).map(move |found| {
+        let entries = self.client.internal().list_keys(&prefix, ListOptions::default()).map(move |found| {
             let (key, entry) = found.map_err(|error| KeyError::new(&prefix, error))?;
             values.decode(&key, entry).map(|value| (key, value))
         });
@@ -130,10 +130,11 @@ impl<T: 'static> Values<T> {
     /// moment, or [`KeyErrorKind::Store`] if a request has failed.
     pub async fn scan_atomic(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(Vec<u8>, T)>, KeyError> {
         let prefix = prefix.as_ref();
-        let entries = self.client.of_all_kinds().scan_atomic(prefix).await.map_err(|error| match error {
-            ScanError::Store(error) => KeyError::new(prefix, error),
-            error => KeyError::new(prefix, KeyErrorKind::Scan(error)),
-        })?;
+        let entries =
+            self.client.internal().of_all_kinds().scan_atomic(prefix).await.map_err(|error| match error {
+                ScanError::Store(error) => KeyError::new(prefix, error),
+                error => KeyError::new(prefix, KeyErrorKind::Scan(error)),
+            })?;
         entries
             .into_iter()
             .map(|(key, entry)| self.decode(&key, entry.into()).map(|value| (key, value)))
@@ -152,7 +153,7 @@ impl<T: 'static> Values<T> {
 
     fn updates(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<Update<T>, KeyError>> {
         let values = self.clone();
-        let updates = self.client.watch_any(prefix.clone(), is_key).map(move |change| {
+        let updates = self.client.internal().watch_any(prefix.clone(), is_key).map(move |change| {
             Ok(match change.map_err(|error| KeyError::new(&prefix, error))? {
                 AnyChange::Put { key, entry } => {
                     Update::Put { version: entry.version, value: values.decode(&key, entry)?, key }

@@ -71,7 +71,7 @@ impl<T: Serialize> HeldValues<T> {
     }
 }
 
-impl<R: Rpc> Attempt<R> {
+impl Attempt {
     /// [`Client::json`](crate::Client::json) in the transaction.
     ///
     /// ```no_run
@@ -87,8 +87,7 @@ impl<R: Rpc> Attempt<R> {
     /// # }
     /// ```
     pub fn json<T: DeserializeOwned>(&self) -> AttemptValues<T> {
-        let (attempt, client) = self.erased();
-        AttemptValues { attempt, values: client.json() }
+        AttemptValues { attempt: self.clone(), values: self.client.json() }
     }
 }
 

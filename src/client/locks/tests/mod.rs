@@ -423,7 +423,7 @@ async fn a_dropped_guard_of_any_kind_does_not_refuse_its_own_client() {
         drop(one.election("a").wait(Duration::ZERO).campaign("me").await.unwrap());
         drop(one.register("b", "old").await.unwrap());
         let registration = one.register("b", "new").await.unwrap();
-        one.finish_clean_ups().await;
+        one.internal().finish_clean_ups().await;
         assert_eq!(one.get(registration.key()).await.unwrap().unwrap().value, b"new");
     }
 }
@@ -433,7 +433,7 @@ async fn a_refusal_is_final_unless_a_release_is_under_way() {
     let (net, one, _) = two();
     drop(take(&one, "a").await);
     let _never_polled = take(&one, "a").await.release();
-    one.finish_clean_ups().await;
+    one.internal().finish_clean_ups().await;
     let before = net.asked();
     assert_eq!(one.lock("a").try_acquire().await.unwrap_err(), LockError::NotAcquired { ahead: 1 });
     assert_eq!(net.asked(), before + 1);

@@ -15,7 +15,6 @@
 //! a *spare* session, which no direct write uses. A delayed request of one session may then be applied after a write of
 //! the other, as it may while an older write is unsettled.
 
-use std::marker::PhantomData;
 use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -108,8 +107,7 @@ impl<'a> Call<'a> {
     /// Moves a write that has no number yet to a task, and waits for its result.
     pub(super) fn finish_in_task(&mut self) -> Boxed<'static, Result<CallOutcome, Error>> {
         debug_assert!(self.in_flight.is_none() && !self.retries.maybe_applied);
-        let client: Client =
-            Client { shared: Arc::clone(self.client), options: self.options.clone(), rpc: PhantomData };
+        let client: Client = Client { shared: Arc::clone(self.client), options: self.options.clone() };
         // This call is over, so any action can take the place of the one that moves.
         let action = replace(&mut self.action, Action::read(Query::HomeClock));
         let Self { began, pinned_to, retries: Retries { deadline, attempt_timeout, .. }, .. } = *self;

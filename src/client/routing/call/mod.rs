@@ -33,7 +33,7 @@ use super::renewal_outbox::RenewalOutbox;
 use super::retries::Retries;
 use super::router::{NextNode, Tried};
 use super::session::InFlight;
-use crate::handle::{CallOptions, Client, ClientState, Error};
+use crate::handle::{CallOptions, Client, ClientState, Error, InternalClient};
 pub use action::unexpected;
 pub(crate) use action::{Action, CallOutcome};
 use action::{Bulk, Target};
@@ -101,7 +101,7 @@ enum NextStep {
 }
 
 impl<'a> Call<'a> {
-    pub(crate) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
+    pub(crate) fn new(client: &'a Client, action: Action) -> Self {
         let Client { shared: client, options, .. } = client;
         let now = client.now();
         let bulk = options.is_bulk.then(|| Bulk::of(&action));
@@ -389,27 +389,27 @@ impl UnansweredWrite {
 /// For the simulator, which scripts the steps of transactions and backups.
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
-impl Client {
+impl InternalClient<'_> {
     /// Writes to the given partition, as the lease holder with the number `holder`.
     pub async fn write_at(
-        &self,
+        self,
         partition: PartitionRef,
         holder: u32,
         operation: Operation,
     ) -> Result<Reply, Error> {
-        let client = self.with(|options| options.lease_holder = holder);
+        let client = self.client.with(|options| options.lease_holder = holder);
         if !operation.is_idempotent() {
-            return client.write_within(partition, operation).await;
+            return client.internal().write_within(partition, operation).await;
         }
         Call::new(&client, Action::Commit { partition, operation }).run().await?.reply()
     }
 
     /// Waits for a change in the given partition. `None`: there was none until the deadline.
     pub async fn wait_at(
-        &self,
+        self,
         partition: PartitionRef,
         watch: roundtable_state_machine::Watch,
     ) -> Result<Option<roundtable_state_machine::Answer>, Error> {
-        Ok(Wait::at(self, partition, watch).run().await?.answer().ok())
+        Ok(Wait::at(self.client, partition, watch).run().await?.answer().ok())
     }
 }

@@ -27,16 +27,16 @@ pub(crate) struct Wait<'a>(Call<'a>);
 
 impl<'a> Wait<'a> {
     /// A wait in the partition of the watched key.
-    pub(crate) fn new<R>(client: &'a Client<R>, watch: Watch) -> Self {
+    pub(crate) fn new(client: &'a Client, watch: Watch) -> Self {
         Self::with_target(client, Target::Key, watch)
     }
 
     /// A wait in the given partition.
-    pub(crate) fn at<R>(client: &'a Client<R>, partition: PartitionRef, watch: Watch) -> Self {
+    pub(crate) fn at(client: &'a Client, partition: PartitionRef, watch: Watch) -> Self {
         Self::with_target(client, Target::Partition(partition), watch)
     }
 
-    fn with_target<R>(client: &'a Client<R>, target: Target, watch: Watch) -> Self {
+    fn with_target(client: &'a Client, target: Target, watch: Watch) -> Self {
         let state = WaitState { watch, only_slice: None, has_response: false };
         Self(Call::new(client, Action::Wait { target, state }))
     }

@@ -30,12 +30,12 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 pub(super) async fn run(me: NodeId, client: Client, blocks: Arc<Blocks>) {
     let client = client.with_deadline(RESPONSE_LIMIT).stale();
     let mut audited = None;
-    let mut due = client.now();
+    let mut due = client.internal().now();
     let mut backoff = Backoff::new(LOOK_INTERVAL, ROUTINE_INTERVAL);
     let mut cursor = None;
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
-        let view = client.rpc().call(me, View.into(), RESPONSE_LIMIT).await;
+        let view = client.internal().rpc().call(me, View.into(), RESPONSE_LIMIT).await;
         let Some(view) = view.ok().and_then(View::answer_in) else { continue };
         let nodes: Vec<NodeId> = view.holders().map(|member| member.node).collect();
         let led: Vec<bool> = view.leaders.iter().map(|leader| *leader == Some(me)).collect();
@@ -44,7 +44,7 @@ pub(super) async fn run(me: NodeId, client: Client, blocks: Arc<Blocks>) {
         let has_deletion = !blocks.given_up_since(&mut cursor).is_empty();
         if circumstances != audited || has_deletion && blocks.tally() != DatasetTally::default() {
             backoff.reset();
-        } else if client.now() < due {
+        } else if client.internal().now() < due {
             continue;
         }
         audited = circumstances;
@@ -58,7 +58,7 @@ pub(super) async fn run(me: NodeId, client: Client, blocks: Arc<Blocks>) {
             ROUTINE_INTERVAL.saturating_mul(u32::try_from(times).unwrap_or(u32::MAX)).min(MAX_INTERVAL);
         backoff.set_max(routine);
         let is_sound = census.is_some_and(|census| census.flawed.is_empty());
-        due = client.now() + if is_sound { routine } else { backoff.advance() };
+        due = client.internal().now() + if is_sound { routine } else { backoff.advance() };
     }
 }
 

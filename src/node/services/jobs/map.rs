@@ -222,7 +222,7 @@ async fn map_keys(
     prefix: Vec<u8>,
 ) -> Result<(RunFile, Mapped, u32), WorkError> {
     let not_read = |error: Error| WorkError::NotRead { partition, reason: error.to_string() };
-    let source = service.client.known_view().await.map_err(not_read)?.numbered(depth, partition);
+    let source = service.client.internal().known_view().await.map_err(not_read)?.numbered(depth, partition);
     let source = source.ok_or(WorkError::Limit)?;
     let (sender, mut pages) = mpsc::channel(WAITING_PAGES);
     let runs = Arc::clone(&service.runs);
@@ -239,10 +239,10 @@ async fn map_keys(
     };
     let mapping = service.compute(map);
     let reading = async {
-        let client = service.client.of_all_kinds();
+        let client = service.client.internal().of_all_kinds();
         let mut after = Vec::new();
         loop {
-            let page = client.page_of(source, &prefix, &after, MAX_SCAN_ENTRIES).await;
+            let page = client.internal().page_of(source, &prefix, &after, MAX_SCAN_ENTRIES).await;
             let (entries, more) = page.map_err(not_read)?;
             let entries: Vec<(_, AnyEntry)> = entries.into_iter().map(|(key, it)| (key, it.into())).collect();
             if let Some((key, entry)) = entries.iter().find(|(_, entry)| entry.length.is_some()) {

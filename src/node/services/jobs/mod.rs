@@ -97,7 +97,7 @@ impl Worker {
             tokio::select! {
                 () = stop.cancelled() => break,
                 Some(_) = work.join_next(), if !work.is_empty() => {}
-                _ = looks.tick() => service.runs.expire(service.client.now()),
+                _ = looks.tick() => service.runs.expire(service.client.internal().now()),
                 assignment = assignments.recv() => {
                     let Some(Assignment { swarm, request, respond }) = assignment else { break };
                     if work.len() >= MAX_WORK {
@@ -163,7 +163,7 @@ impl Service {
             WorkRequest::Part { job, task, range, offset, limit } => {
                 let limit = u64::from(limit.min(MAX_PART_BYTES));
                 let requested = RequestedPart { job, task, range, offset, limit };
-                self.runs.part(requested, self.client.now()).await.map(WorkResponse::Part)
+                self.runs.part(requested, self.client.internal().now()).await.map(WorkResponse::Part)
             }
             WorkRequest::Merge { job, range, order, format, runs, output, name } => {
                 let sorted = Sorted::Records(order, format);
@@ -201,12 +201,12 @@ impl Service {
 
     /// Registers a task with its job.
     fn open(&self, job: JobId) -> Result<Opened, WorkError> {
-        self.runs.open(job, self.client.now())
+        self.runs.open(job, self.client.internal().now())
     }
 
     /// Stores the run that a task has made.
     fn keep(&self, job: JobId, task: u32, file: RunFile) -> Result<(), WorkError> {
-        self.runs.keep(job, task, file, self.client.now())
+        self.runs.keep(job, task, file, self.client.internal().now())
     }
 
     /// The blocks with their positions, from this node or, if it lacks them, from others; and the number of fetched

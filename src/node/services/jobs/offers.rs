@@ -114,7 +114,7 @@ pub(super) async fn execute(service: &Service, mut call: CommandCall) -> Result<
     call.limits.output_bytes = call.limits.output_bytes.min(MAX_PRINTED_BYTES);
     let opened = service.open(job)?;
     let abandoned = async {
-        while service.runs.idle(job, service.client.now()) < ABANDONED_AFTER {
+        while service.runs.idle(job, service.client.internal().now()) < ABANDONED_AFTER {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     };
@@ -126,7 +126,7 @@ pub(super) async fn execute(service: &Service, mut call: CommandCall) -> Result<
         slot = service.commands.acquire() => slot,
         () = tokio::time::sleep(SLOT_WAIT) => return Ok(WorkResponse::Busy),
     };
-    let start = service.client.now();
+    let start = service.client.internal().now();
     let stop = CancellationToken::new();
     let launcher = service.runs.launcher(job, offer)?;
     let mut running = launcher.execute(call, stop.clone());
@@ -142,6 +142,6 @@ pub(super) async fn execute(service: &Service, mut call: CommandCall) -> Result<
         Ok(end) => end,
         Err(why) => CommandEnd { failure: Some(why), ..running.await },
     };
-    let time_ms = u64::try_from(service.client.now().since(start).as_millis()).unwrap_or(u64::MAX);
+    let time_ms = u64::try_from(service.client.internal().now().since(start).as_millis()).unwrap_or(u64::MAX);
     Ok(WorkResponse::Executed(Box::new(CommandEnd { time_ms, ..end })))
 }

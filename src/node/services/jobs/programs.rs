@@ -106,7 +106,7 @@ impl Execution {
             return Err(WorkError::Limit);
         }
         let (_, executable) = service.programs.find(&call.program, service).await?;
-        Ok(Self { executable, call, stop, clock: service.client.clock() })
+        Ok(Self { executable, call, stop, clock: service.client.internal().clock() })
     }
 
     /// The program's shape and limits.

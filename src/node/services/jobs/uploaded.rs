@@ -51,7 +51,7 @@ impl UploadedPrograms {
         });
         let Some(runtime) = runtime.clone() else { return Err(WorkError::NoProgram) };
         let load = async move {
-            let component = match service.client.uploaded(&sha256).await {
+            let component = match service.client.internal().uploaded(&sha256).await {
                 Ok(component) => component,
                 Err(UploadError::Program(error)) => return Ok((Err(error), 0)),
                 Err(UploadError::Dataset(DatasetError::NotFound)) => return Err(WorkError::NoProgram),

@@ -147,7 +147,7 @@ impl Feed {
             let look = latest.wait_for(Option::is_some).await.ok()?;
             look.clone()
         };
-        match tokio::time::timeout(self.client.deadline(), next).await.ok().flatten() {
+        match tokio::time::timeout(self.client.internal().deadline(), next).await.ok().flatten() {
             Some(look) if look.get("error").is_some() => {
                 Ok(json_answer(StatusCode::SERVICE_UNAVAILABLE, &look))
             }
@@ -182,7 +182,9 @@ impl Feed {
 
 /// The view of the node that gave the last one. If that node is silent, a server beside the swarm turns to another.
 async fn view(client: &Client, last: Option<&SwarmView>) -> Result<SwarmView, Error> {
-    let Some(last) = last.filter(|_| client.rpc().home().is_none()) else { return client.view().await };
+    let Some(last) = last.filter(|_| client.internal().rpc().home().is_none()) else {
+        return client.view().await;
+    };
     if let Ok(view) = client.view_of(last.node).await {
         return Ok(view);
     }
@@ -197,7 +199,7 @@ where
     A: Listed<Answer: Send> + Clone + Send + Sync,
 {
     let there = view.members.iter().filter(|member| member.state.is_present());
-    let ask = |node, request| async move { Some((node, client.ask(node, request).await.ok()?)) };
+    let ask = |node, request| async move { Some((node, client.internal().ask(node, request).await.ok()?)) };
     let asked: Vec<_> = there.map(|member| ask(member.node, request.clone())).collect();
     join_all(ASKED_AT_ONCE, asked).await.into_iter().flatten().collect()
 }

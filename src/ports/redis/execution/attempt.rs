@@ -48,12 +48,12 @@ impl PipelineStore<'_> {
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
         }
-        let start = self.client.now();
+        let start = self.client.internal().now();
         let mut attempts = 0;
         let attempt = |_| {
             attempts += 1;
             if attempts == 2 && self.due().since(due) >= LARGE {
-                self.postpone(self.due() + self.client.now().since(start));
+                self.postpone(self.due() + self.client.internal().now().since(start));
             }
             ExecAttempt { store: self, transaction, before, began: Clock.now(), due }.draft()
         };
@@ -180,7 +180,13 @@ impl ExecAttempt<'_> {
             let is_lone = each.len() == 1;
             let tried = match remote.foresee(&before) {
                 Some(foreseen) => foreseen,
-                None => store.client()?.try_edits(key.clone(), Some(remote.version), before, each).await?,
+                None => {
+                    store
+                        .client()?
+                        .internal()
+                        .try_edits(key.clone(), Some(remote.version), before, each)
+                        .await?
+                }
             };
             if tried.is_empty() {
                 return Err(ExecFailure::Changed(key.name));
@@ -217,7 +223,7 @@ impl ExecAttempt<'_> {
         store.client()?;
         let expired = async {
             while let Ok(client) = store.client() {
-                sleep(client.deadline()).await;
+                sleep(client.internal().deadline()).await;
             }
         };
         let transaction = Arc::clone(transaction);
@@ -225,7 +231,7 @@ impl ExecAttempt<'_> {
         let mut lent = take(known);
         let read = lent.read.len();
         let (connection, questions) = mpsc::channel(1);
-        let half_time = self.began + store.client.deadline() / 2;
+        let half_time = self.began + store.client.internal().deadline() / 2;
         let run = store.shared.scripts.threads.run(expired, move |interpreter, stop| {
             let is_slow = &|| Clock.now() > half_time;
             let thread = Thread { interpreter, stop, is_slow, server: &server, connection: &connection };
@@ -318,7 +324,7 @@ mod tests {
         {
             // Extra time doesn't move half time.
             let store = PipelineStore::new(&client.with_deadline(deadline), &server);
-            store.postpone(client.now() + MAX_DEADLINE);
+            store.postpone(client.internal().now() + MAX_DEADLINE);
             let mut scripts = merged(["eval return 1 k"; 2]);
             Arc::get_mut(&mut scripts).unwrap().is_merged = is_merged;
             let result = store.execute(&scripts, &mut Engine::new(&store.client().unwrap())).await;

@@ -146,7 +146,7 @@ impl PipelineStore<'_> {
         }
         let blocked = &self.shared.counters.blocked_clients;
         blocked.fetch_add(1, Ordering::Relaxed);
-        let position = self.client.queue_position_since(self.shared.unix_us());
+        let position = self.client.internal().queue_position_since(self.shared.unix_us());
         // A wait outlives every failover.
         let client = self.client.with_deadline(MAX_DEADLINE).with_quorum_wait(MAX_DEADLINE);
         Ok(QueuePositions { client, blocked, wants, position, is_known: false })
@@ -169,7 +169,7 @@ impl QueuePositions<'_> {
         use Error::{Denied, Limit, Refused, Revoked, Unfinished};
         let at_key = |(key, want): (Key, Want)| async move {
             loop {
-                match self.client.wait_for_elements(key.clone(), Some(want), self.position).await {
+                match self.client.internal().wait_for_elements(key.clone(), Some(want), self.position).await {
                     Ok(true) => return Ok(()),
                     Err(it @ (Limit(_) | Refused(_) | Unfinished | Denied(_) | Revoked)) => return Err(it),
                     Ok(false) | Err(_) => {}
@@ -194,7 +194,8 @@ impl Drop for QueuePositions<'_> {
         let position = self.position;
         let keys = std::mem::take(&mut self.wants).into_iter().map(|(key, _)| key);
         drop(runtime.spawn(boxed(async move {
-            join_all(ALL_AT_ONCE, keys.map(|key| client.wait_for_elements(key, None, position))).await;
+            join_all(ALL_AT_ONCE, keys.map(|key| client.internal().wait_for_elements(key, None, position)))
+                .await;
         })));
     }
 }

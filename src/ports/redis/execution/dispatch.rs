@@ -62,17 +62,17 @@ impl PipelineStore<'_> {
             Plan::Server(command) => self.server_command(command.clone()).await?,
             Plan::Lock(terms) => return Ok(take_lock(&self.client()?, terms.clone()).await),
             Plan::Renew { name, claim } => {
-                let token = self.client()?.renew_claim(name, *claim).await?;
+                let token = self.client()?.internal().renew_claim(name, *claim).await?;
                 token.map_or(Reply::Nil, |token| Reply::count(token.0))
             }
             Plan::Holding(_, None) => {
                 Reply::error("RT.HOLDING protects a transaction: send it after MULTI, or from a script")
             }
             Plan::Unlock { name, claim } => {
-                Reply::count(self.client()?.release_claim(name.clone(), *claim).await?)
+                Reply::count(self.client()?.internal().release_claim(name.clone(), *claim).await?)
             }
             Plan::Subscribed { events, reply } => {
-                self.shared.channels.ready(events.then(|| self.client.deadline())).await?;
+                self.shared.channels.ready(events.then(|| self.client.internal().deadline())).await?;
                 reply.clone()
             }
         };
@@ -101,7 +101,7 @@ impl PipelineStore<'_> {
         let reply = if let Some(single) = &update.single {
             Box::pin(self.at_leader(key, single, !update.only_reads)).await?
         } else if let Some(change) = &update.shortcut {
-            answer_of(&self.client()?.write(operation(key.clone(), None, change.clone())).await?)
+            answer_of(&self.client()?.internal().write(operation(key.clone(), None, change.clone())).await?)
         } else if update.passes > 1 {
             None
         } else if update.is_exists
@@ -151,9 +151,13 @@ impl PipelineStore<'_> {
             let room = if edits.iter().any(pops) { POP_BYTES } else { 0 };
             self.count(room)?;
             self.give_back(room);
-            client.edit(key, edits).await.map(Some)
+            client.internal().edit(key, edits).await.map(Some)
         } else {
-            client.try_edits(key, None, Edits::default(), vec![edits]).await.map(|mut tried| tried.pop())
+            client
+                .internal()
+                .try_edits(key, None, Edits::default(), vec![edits])
+                .await
+                .map(|mut tried| tried.pop())
         };
         let result = match edited {
             Ok(Some(edited)) => edited.result,
@@ -245,7 +249,7 @@ fn answer_of(reply: &roundtable_state_machine::Reply) -> Option<Reply> {
 }
 
 pub(super) async fn take_lock(client: &Client, terms: ClaimTerms) -> Reply {
-    match client.claim(terms).await {
+    match client.internal().claim(terms).await {
         Ok(Some(token)) => Reply::count(token.0),
         Ok(None) => Reply::Nil,
         Err(error @ (Error::Limit(_) | Error::Refused(_) | Error::Denied(_) | Error::Revoked)) => {

@@ -27,14 +27,17 @@ impl PipelineStore<'_> {
     /// Whether one key exists. `None`: it must be read.
     pub(super) async fn exists(&self, key: &Key) -> Result<Option<bool>, Error> {
         // Unlike a stamp, a try of no action tells a key that is due from an absent one: it has no result.
-        let tried =
-            self.client()?.try_edits(key.clone(), None, Edits::default(), vec![Edits::default()]).await;
+        let tried = self
+            .client()?
+            .internal()
+            .try_edits(key.clone(), None, Edits::default(), vec![Edits::default()])
+            .await;
         Ok(Self::unless_refused(tried)?.and_then(|tried| Some(tried.first()?.exists)))
     }
 
     /// The reply of a command that doesn't need the key's value. `None`: the key must be read.
     pub(super) async fn reply_from_head(&self, key: &Key, reply: &OnHead) -> Result<Option<Reply>, Error> {
-        match self.client()?.read(Query::Head { key: key.clone() }).await {
+        match self.client()?.internal().read(Query::Head { key: key.clone() }).await {
             Ok(Answer::Head(head)) if head.is_none_or(|head| head.ttl_ms != Some(0)) => Ok(Some(reply(head))),
             Ok(_) | Err(Error::Unfinished) => Ok(None),
             Err(error) => Err(error),
@@ -57,7 +60,7 @@ impl PipelineStore<'_> {
 
     /// Whether each key exists. `None`: the keys keep changing. Two equal lists of stamps held at one moment between them.
     async fn exist_together(&self, keys: &[&Key]) -> Result<Option<Vec<bool>>, Error> {
-        let mut stamps = self.client()?.stamps(keys).await?;
+        let mut stamps = self.client()?.internal().stamps(keys).await?;
         for _ in 0..=MAX_CHANGES {
             let exist: Vec<bool> = stamps.iter().map(|(_, stamp)| matches!(stamp, Stamp::At(_))).collect();
             // A stamp shows a key that is due as absent.
@@ -66,7 +69,7 @@ impl PipelineStore<'_> {
             let before = self.memory.bytes();
             self.read_all(absent.collect()).await?;
             self.memory.resize(before);
-            let earlier = std::mem::replace(&mut stamps, self.client()?.stamps(keys).await?);
+            let earlier = std::mem::replace(&mut stamps, self.client()?.internal().stamps(keys).await?);
             if earlier == stamps {
                 return Ok(Some(exist));
             }

@@ -31,7 +31,7 @@ impl PipelineStore<'_> {
     }
 
     async fn read_strings(&self, keys: &[&Key]) -> Option<Vec<Reply>> {
-        let entries = self.client().ok()?.read_at_one_moment(keys).await?;
+        let entries = self.client().ok()?.internal().read_at_one_moment(keys).await?;
         let replies: Vec<_> = entries.into_iter().map(reply_to_get).collect::<Option<_>>()?;
         self.count(replies.iter().map(Reply::memory).sum()).ok()?;
         Some(replies)

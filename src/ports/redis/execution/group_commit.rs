@@ -48,13 +48,15 @@ impl PipelineStore<'_> {
         }
         let Some(key) = own.first_key() else { return self.commit_alone(own).await };
         let name = if own.is_pipeline() { PIPELINES } else { &key };
-        if own.is_small_mixed() && own.names().any(|key| key != name && self.client.is_contended(key)) {
+        if own.is_small_mixed()
+            && own.names().any(|key| key != name && self.client.internal().is_contended(key))
+        {
             return Err(TransactionError::Contended.into());
         }
         if let Some(result) = self.try_unqueued(name, own).await {
             return result;
         }
-        let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
+        let dequeued = self.shared.queues.wait(name, own, self.client.internal().rights().clone()).await;
         if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
             self.extend();
         }
@@ -76,13 +78,13 @@ impl PipelineStore<'_> {
     async fn try_unqueued(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Option<Executed> {
         // Scripts at the same key nearly always spoil each other's attempts.
         let writes_by_script = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
-        if writes_by_script || self.client.is_contended(name) || self.shared.queues.has(name) {
+        if writes_by_script || self.client.internal().is_contended(name) || self.shared.queues.has(name) {
             return None;
         }
         let permit = (name == PIPELINES).then(|| self.shared.lone_pipelines.try_acquire());
         let _permit = permit.transpose().ok()?;
         match async { self.execute(own, &mut self.engine(1)?).await }.await {
-            Err(failure) if failure.is_contended() => self.client.note_contended(name),
+            Err(failure) if failure.is_contended() => self.client.internal().note_contended(name),
             result => return Some(result),
         }
         None
@@ -94,12 +96,12 @@ impl PipelineStore<'_> {
         if own.is_mixed() {
             engine = engine.with_attempts(PIPELINE_ATTEMPTS).with_lease_timeout(self.lease_timeout());
         }
-        if self.client.is_contended(name) {
+        if self.client.internal().is_contended(name) {
             // More transactions arrive while this one waits for other servers.
             own.lease_keys(&mut engine);
             engine.begin().await?;
         }
-        let (all, others) = head.merge(own, self.client.rights());
+        let (all, others) = head.merge(own, self.client.internal().rights());
         let has_one_attempt = others.is_empty() && own.is_small_mixed();
         if has_one_attempt {
             engine = engine.with_attempts(1);
@@ -109,11 +111,11 @@ impl PipelineStore<'_> {
         }
         let result = self.execute(&all, &mut engine).await;
         if engine.has_lost() {
-            self.client.note_contended(name);
+            self.client.internal().note_contended(name);
         }
         if engine.has_lost() && has_one_attempt {
             // The swarm doesn't say at which key it has lost.
-            own.names().for_each(|key| self.client.note_contended(key));
+            own.names().for_each(|key| self.client.internal().note_contended(key));
         }
         let was_held_up = result.as_ref().is_err_and(|it| it.is_contended() || it.is_of_the_swarm());
         let ran_scripts = !was_held_up && all.scripts().next().is_some();
@@ -125,21 +127,22 @@ impl PipelineStore<'_> {
     /// Commits the pipelines of this server. Few of them may need a key that is leased, or a partition that has no
     /// quorum, so the joint commit doesn't wait for those.
     async fn commit_pipelines(&self, head: QueueHead, own: &Arc<RedisTransaction>) -> Executed {
-        let lease = if self.client.is_contended(PIPELINES) { self.lease_pipelines().await } else { None };
+        let lease =
+            if self.client.internal().is_contended(PIPELINES) { self.lease_pipelines().await } else { None };
         let hasty = PipelineStore::new(&self.client()?.with_quorum_wait(Duration::ZERO), self.shared);
         let mut engine = hasty.engine(PIPELINE_ATTEMPTS)?.with_lease_timeout(self.lease_timeout());
-        let began = self.client.now();
-        let (all, others) = head.merge(own, self.client.rights());
+        let began = self.client.internal().now();
+        let (all, others) = head.merge(own, self.client.internal().rights());
         let result = hasty.execute(&all, &mut engine).await;
         // Stay contended: without the lease, the next pipelines would conflict again.
         if engine.has_lost() || (lease.is_some() && !others.is_empty()) {
-            self.client.note_contended(PIPELINES);
+            self.client.internal().note_contended(PIPELINES);
         }
         drop(lease);
         if result.is_ok() && !others.is_empty() {
             // These clients will probably send again. If they missed the next commit, two groups would alternate.
-            let pause = MAX_PAUSE.min(self.client.now().since(began) / 2);
-            self.client.spawn(head.pass_on_after(1 + others.len(), pause));
+            let pause = MAX_PAUSE.min(self.client.internal().now().since(began) / 2);
+            self.client.internal().spawn(head.pass_on_after(1 + others.len(), pause));
         } else {
             drop(head);
         }
@@ -162,7 +165,7 @@ impl PipelineStore<'_> {
 
     /// Longest wait of joint pipelines for key leases: time must be left for each to commit by itself.
     fn lease_timeout(&self) -> Duration {
-        self.client.deadline() / 4
+        self.client.internal().deadline() / 4
     }
 
     /// Ends a joint commit. All share its success, or a failure of the swarm. A partition without a quorum may concern only
@@ -305,7 +308,7 @@ mod tests {
             let lease =
                 PipelineStore::new(&net.client_drawing(2), &servers[1]).lease_pipelines().await.unwrap();
             if has_met {
-                ours.client.note_contended(PIPELINES);
+                ours.client.internal().note_contended(PIPELINES);
             }
             let hold = async {
                 sleep(held * MS).await;
@@ -323,13 +326,13 @@ mod tests {
     async fn a_server_takes_the_lease_for_as_long_as_its_pipelines_queue() {
         let server = session(None).shared.clone();
         let store = PipelineStore::new(&Net::new().client(), &server);
-        store.client.note_contended(PIPELINES);
+        store.client.internal().note_contended(PIPELINES);
         for clients in [2, 1] {
             for _ in 0..10 {
                 join_all((0..clients).map(|number| pipeline(&store, number))).await;
                 sleep(100 * MS).await;
             }
-            assert_eq!(store.client.is_contended(PIPELINES), clients > 1);
+            assert_eq!(store.client.internal().is_contended(PIPELINES), clients > 1);
         }
     }
 
@@ -379,7 +382,7 @@ mod tests {
                 // Until it has met the other client.
                 loop {
                     let result = store.commit(&group).await;
-                    if result.is_err() || client.is_contended(b"hot") {
+                    if result.is_err() || client.internal().is_contended(b"hot") {
                         return result;
                     }
                 }
@@ -402,7 +405,7 @@ mod tests {
             let (net, server) = (Net::new(), session(None).shared.clone());
             let (client, group) = (net.client().with_deadline(MAX_DEADLINE), merged(lines));
             let store = PipelineStore::new(&client, &server);
-            client.note_contended(b"hot");
+            client.internal().note_contended(b"hot");
             assert_eq!(
                 (store.commit(&group).await.is_ok(), net.asked() > 0),
                 (is_tried, is_tried),
@@ -434,7 +437,7 @@ mod tests {
             }
             let (client, began) = (net.client().with_deadline(2500 * MS), Instant::now());
             // So all wait in the queue.
-            client.note_contended(PIPELINES);
+            client.internal().note_contended(PIPELINES);
             let commit = async |keys: Vec<String>| {
                 let sets = merged(keys.iter().map(|key| format!("set {key} v")));
                 let result = PipelineStore::new(&client, &server).commit(&sets).await;

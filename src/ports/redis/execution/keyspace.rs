@@ -82,7 +82,7 @@ pub(super) fn total(all: &[Sizes], database: Database) -> (u64, u64) {
 
 impl PipelineStore<'_> {
     async fn partitions(&self) -> Result<Vec<PartitionRef>, Error> {
-        Ok(self.client()?.known_view().await?.partitions().collect())
+        Ok(self.client()?.internal().known_view().await?.partitions().collect())
     }
 
     async fn page(
@@ -101,7 +101,7 @@ impl PipelineStore<'_> {
                 Database::FIRST => Query::Keys { from, limit, kind },
                 database => Query::KeysIn { database, from, limit, kind },
             };
-            client.read_at(part, query).await
+            client.internal().read_at(part, query).await
         };
         let mut all = Vec::new();
         let mut end = None;
@@ -128,12 +128,12 @@ impl PipelineStore<'_> {
         cursor: u64,
         count: usize,
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
-        let view = self.client()?.known_view().await?;
+        let view = self.client()?.internal().known_view().await?;
         let begin = ScanCursor { depth: view.division().depth(), ..ScanCursor::default() };
         let mut keys = Vec::new();
         let at = if cursor == 0 { Some(begin) } else { ScanCursor::of(cursor) };
         let Some(mut at) = at else { return Ok((keys, 0)) };
-        if at.depth > begin.depth && at.depth > self.client()?.map().await?.growth.target() {
+        if at.depth > begin.depth && at.depth > self.client()?.internal().map().await?.growth.target() {
             // No member has issued this cursor.
             return Ok((keys, 0));
         }
@@ -178,7 +178,7 @@ impl PipelineStore<'_> {
         let mut listing = None;
         loop {
             let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
-            let names: Vec<_> = match self.client()?.read_at(partition, query).await {
+            let names: Vec<_> = match self.client()?.internal().read_at(partition, query).await {
                 Ok(Answer::Names { names, listing: next }) => {
                     listing = next;
                     names.into_iter().map(KeyBytes::into_vec).collect()
@@ -208,7 +208,7 @@ impl PipelineStore<'_> {
 
     /// The sizes of a partition's databases.
     async fn sizes_of(&self, partition: PartitionRef) -> Result<Vec<DatabaseSize>, Error> {
-        match self.client()?.read_at(partition, Query::Sizes).await? {
+        match self.client()?.internal().read_at(partition, Query::Sizes).await? {
             Answer::Sizes { sizes, .. } => Ok(sizes),
             _ => Err(unexpected()),
         }
@@ -264,7 +264,7 @@ impl PipelineStore<'_> {
             let is_first = database == Some(Database::FIRST);
             let operation =
                 if is_first { Operation::Clear { key } } else { Operation::Flush { key, database } };
-            self.client()?.write_within(partition, operation).await.map(|_| Reply::OK)
+            self.client()?.internal().write_within(partition, operation).await.map(|_| Reply::OK)
         };
         let in_parts = |partition: PartitionRef| async move {
             let replies = partition.in_parts(clear).await?;

@@ -186,7 +186,7 @@ mod tests {
     async fn a_dead_partition_fails_no_healthy_multi_of_its_connection() {
         let net = Net::new();
         let client = net.client();
-        let view = client.map().await.unwrap();
+        let view = client.internal().map().await.unwrap();
         let partition = |key: &str| view.partition_of(key.as_bytes()).span.id();
         let mut keys = vec!["dead".to_owned(); 10];
         keys.extend(

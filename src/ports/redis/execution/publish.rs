@@ -30,7 +30,7 @@ impl PipelineStore<'_> {
         }
         let read = draft.conditions.iter().map(|(key, _)| &key.name[..]);
         let names = read.chain(draft.changes.iter().map(|(key, _)| &key.name[..])).collect();
-        let permits = timeout(self.client()?.deadline(), self.shared.publish_order.permits(names));
+        let permits = timeout(self.client()?.internal().deadline(), self.shared.publish_order.permits(names));
         Ok(permits.await.map_err(|_| TransactionError::Contended)?)
     }
 
@@ -45,7 +45,7 @@ impl PipelineStore<'_> {
             }
             for message in std::mem::take(messages) {
                 // Ignore a failure: the script has ended, so no error can reach it.
-                drop(async { self.client()?.publish_message(message).await }.await);
+                drop(async { self.client()?.internal().publish_message(message).await }.await);
             }
         }
     }

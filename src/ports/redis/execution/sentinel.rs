@@ -21,7 +21,7 @@ impl PipelineStore<'_> {
     pub(super) async fn sentinel(&self, question: Sentinel) -> Result<Reply, Error> {
         let Sentinel { about, name, local, asks_no_other } = question;
         // Clients with any rights must find a node.
-        let client = self.client()?.on_behalf_of(None);
+        let client = self.client()?.internal().on_behalf_of(None);
         let view = client.view().await?;
         if name.as_ref().is_some_and(|name| name != view.name.as_bytes()) {
             let unknown = format!("No such master with that name: the swarm is called '{}'", view.name);

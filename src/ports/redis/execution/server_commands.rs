@@ -39,7 +39,7 @@ impl PipelineStore<'_> {
                 Reply::Array(vec![Reply::bulk(next.to_string()), names(keys)])
             }
             ServerCommand::Keys { database, pattern } => {
-                match timeout(self.client.deadline(), self.keys(database, &pattern)).await {
+                match timeout(self.client.internal().deadline(), self.keys(database, &pattern)).await {
                     Ok(keys) => names(keys?),
                     Err(_) => {
                         return Err(ExecFailure::Refused(Reply::error("too many keys for KEYS: use SCAN")));
@@ -64,7 +64,7 @@ impl PipelineStore<'_> {
             ServerCommand::Publish(message) => {
                 // Count before publishing, as a subscriber may leave as soon as it has the message.
                 let receivers = self.receivers(&message).await?;
-                self.client()?.publish_message(message).await?;
+                self.client()?.internal().publish_message(message).await?;
                 Reply::count(receivers)
             }
             ServerCommand::Receivers(message) => Reply::count(self.receivers(&message).await?),
@@ -142,13 +142,13 @@ impl PipelineStore<'_> {
     /// The memory for data of this node. A process without data tells that of the fullest among some linked nodes.
     async fn data_memory(&self) -> Option<MemoryStatus> {
         let client = self.client().ok()?;
-        if let Some(local) = client.rpc().home() {
+        if let Some(local) = client.internal().rpc().home() {
             let status = client.status(local).await.ok()?;
             if !status.replicas.is_empty() {
                 return Some(status.memory);
             }
         }
-        let linked = client.rpc().linked().into_iter().take(PARALLEL_PARTITIONS);
+        let linked = client.internal().rpc().linked().into_iter().take(PARALLEL_PARTITIONS);
         let statuses = join_all(PARALLEL_PARTITIONS, linked.map(|node| client.status(node))).await;
         let memories = statuses.into_iter().flatten().map(|status| status.memory);
         memories.max_by_key(|memory| (u128::from(memory.used) << 64).checked_div(memory.limit.into()))

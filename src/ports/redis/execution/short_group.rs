@@ -105,7 +105,8 @@ impl PipelineStore<'_> {
     pub(super) async fn run_short_group(&self, plans: &[Arc<Plan>]) -> Option<Vec<Reply>> {
         let group = ShortGroup::of(plans)?;
         let edits = group.as_one_edit();
-        let may_try = edits.is_some() || group.may_read() && !self.client.is_contended(&group.key.name);
+        let may_try =
+            edits.is_some() || group.may_read() && !self.client.internal().is_contended(&group.key.name);
         let to_skip = self.shared.short_groups_to_skip(&group.key.name);
         if !may_try || to_skip.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             return None;
@@ -131,7 +132,7 @@ impl PipelineStore<'_> {
 
     async fn commit_edit(&self, group: &ShortGroup<'_>, edits: Edits) -> Result<Vec<Reply>, ExecFailure> {
         let change = Change::Edit { edits, sets_ttl: true, ttl_ms: Some(group.ttl_ms) };
-        match self.client()?.write(operation(group.key.clone(), None, change)).await? {
+        match self.client()?.internal().write(operation(group.key.clone(), None, change)).await? {
             roundtable_state_machine::Reply::Transaction(Transacted::Committed { results }) => {
                 Ok(group.answers_to(results.first().copied()))
             }

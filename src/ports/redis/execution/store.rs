@@ -49,8 +49,8 @@ impl<'a> PipelineStore<'a> {
     /// Has a share of the server's memory until it is dropped. The client's deadline is the longest that a command
     /// takes, and those after it in a pipeline if it fails.
     pub(in crate::redis) fn new(client: &Client, shared: &'a Arc<ServerState>) -> Self {
-        let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
-        let client = client.of_all_kinds();
+        let until = AtomicU64::new((client.internal().now() + client.internal().deadline()).as_micros());
+        let client = client.internal().of_all_kinds();
         let memory = shared.budget.share();
         Self { client, until, waits_for_quorums: true.into(), shared, memory, reads: Reads::of_pipeline() }
     }
@@ -66,7 +66,7 @@ impl<'a> PipelineStore<'a> {
 
     /// A client whose next operation ends in time.
     pub(super) fn client(&self) -> Result<Client, Error> {
-        match self.due().since(self.client.now()) {
+        match self.due().since(self.client.internal().now()) {
             Duration::ZERO => Err(Error::Overloaded),
             left if self.waits_for_quorums.load(Ordering::Relaxed) => Ok(self.client.with_deadline(left)),
             left => Ok(self.client.with_deadline(left).with_quorum_wait(Duration::ZERO)),
@@ -75,7 +75,7 @@ impl<'a> PipelineStore<'a> {
 
     /// Whether the commands of a failed group may run apart: it has met a conflict or a refusal, and time is left.
     pub(super) fn may_fall_back(&self, failure: &ExecFailure) -> bool {
-        !failure.is_of_the_swarm() && self.client.now() < self.due()
+        !failure.is_of_the_swarm() && self.client.internal().now() < self.due()
     }
 
     /// From now on, a command fails at once if its partition has no quorum.
@@ -85,7 +85,10 @@ impl<'a> PipelineStore<'a> {
 
     /// Each success gives the commands behind it more time.
     pub(super) fn extend(&self) {
-        self.until.store((self.client.now() + self.client.deadline()).as_micros(), Ordering::Relaxed);
+        self.until.store(
+            (self.client.internal().now() + self.client.internal().deadline()).as_micros(),
+            Ordering::Relaxed,
+        );
     }
 
     /// Reads keys, in batches where it can. Their values stay counted.
@@ -103,7 +106,7 @@ impl<'a> PipelineStore<'a> {
             let room = self.shared.budget.share();
             let answers = if keys.len() <= MAX_GLANCED || room.try_resize(keys.len() * BYTES_PER_KEY) {
                 let _under_way = self.reads.begin(&self.shared.reads).await;
-                self.client()?.read_batch(&Vec::from_iter(keys), true).await
+                self.client()?.internal().read_batch(&Vec::from_iter(keys), true).await
             } else {
                 vec![None; keys.len()]
             };
@@ -135,9 +138,9 @@ impl<'a> PipelineStore<'a> {
         loop {
             let client = self.client()?;
             let answer = if may_cache {
-                client.get_hot(key).await.map(Answer::Entry)
+                client.internal().get_hot(key).await.map(Answer::Entry)
             } else {
-                client.read(Query::GetIn { key: key.clone() }).await
+                client.internal().read(Query::GetIn { key: key.clone() }).await
             };
             let version = match answer {
                 Ok(Answer::Entry(Some(due))) if due.ttl_ms == Some(0) => due.version,
@@ -159,7 +162,7 @@ impl<'a> PipelineStore<'a> {
     pub(super) async fn write(&self, operation: Operation) -> Result<(), Error> {
         use Transacted::{Aborted, Committed};
         use roundtable_state_machine::Reply::{Deleted, Transaction, Written};
-        match self.client()?.write(operation).await? {
+        match self.client()?.internal().write(operation).await? {
             Written { .. } | Deleted { .. } | Transaction(Committed { .. }) => Ok(()),
             Transaction(Aborted(Abort::Condition { found, .. })) => Err(Error::Conflict { version: found }),
             Transaction(Aborted(Abort::Fenced { current, .. })) => Err(Error::Fenced { current }),

@@ -46,7 +46,7 @@ fn name(hash: ScriptHash) -> String {
 impl PipelineStore<'_> {
     /// Scripts belong to the server, whatever the rights of the client that runs them.
     fn keeper(&self) -> Result<Client, Error> {
-        Ok(self.client()?.on_behalf_of(None))
+        Ok(self.client()?.internal().on_behalf_of(None))
     }
 
     /// Finds the texts of scripts that a client named by their hashes.
@@ -93,17 +93,21 @@ impl PipelineStore<'_> {
 
     /// Adds a script to the swarm, unless it is there.
     pub(super) async fn keep_script(&self, script: &Script) {
-        let now = self.client.now();
+        let now = self.client.internal().now();
         let is_valid = || self.shared.scripts.known(script.hash).is_some();
         let is_paused = now.as_micros() < self.shared.scripts.add_after.load(Ordering::Relaxed);
-        if script.is_kept.load(Ordering::Relaxed) || is_paused || self.client.only_reads() || !is_valid() {
+        if script.is_kept.load(Ordering::Relaxed)
+            || is_paused
+            || self.client.internal().only_reads()
+            || !is_valid()
+        {
             return;
         }
         self.count_scripts(now).await;
         if self.shared.scripts.stored.load(Ordering::Relaxed) >= MAX_STORED {
             return;
         }
-        match timeout(self.client.deadline() / ADD_SHARE, self.add_script(script)).await {
+        match timeout(self.client.internal().deadline() / ADD_SHARE, self.add_script(script)).await {
             Ok(Ok(())) => script.is_kept.store(true, Ordering::Relaxed),
             failed => {
                 self.shared.scripts.add_after.store((now + ADD_PAUSE).as_micros(), Ordering::Relaxed);
@@ -118,7 +122,7 @@ impl PipelineStore<'_> {
             return;
         }
         self.shared.scripts.count_after.store((now + COUNT_PAUSE).as_micros(), Ordering::Relaxed);
-        match timeout(self.client.deadline() / ADD_SHARE, self.script_names()).await {
+        match timeout(self.client.internal().deadline() / ADD_SHARE, self.script_names()).await {
             Ok(Ok(names)) => self.shared.scripts.stored.store(names.len(), Ordering::Relaxed),
             failed => tracing::debug!(?failed, "cannot count the scripts of the swarm"),
         }
@@ -128,7 +132,8 @@ impl PipelineStore<'_> {
     async fn add_script(&self, script: &Script) -> Result<(), DatasetError> {
         let dataset = self.keeper()?.dataset(name(script.hash));
         if dataset.info().await?.is_some() {
-            match timeout(self.client.deadline() / READ_SHARE, self.read_script(script.hash)).await {
+            match timeout(self.client.internal().deadline() / READ_SHARE, self.read_script(script.hash)).await
+            {
                 Ok(Ok(text)) if text == script.text => return Ok(()),
                 Ok(Err(DatasetError::Store(error))) => return Err(error.into()),
                 // Its blocks are lost.
@@ -156,7 +161,7 @@ impl PipelineStore<'_> {
         match command {
             ScriptCommand::Load(script) => {
                 let checked = Arc::clone(script);
-                let expired = sleep(self.client()?.deadline());
+                let expired = sleep(self.client()?.internal().deadline());
                 let check = scripts.threads.run(expired, move |interpreter, _| interpreter.check(&checked));
                 if let Err(refusal) = check.await.map_err(ExecFailure::Interrupted)? {
                     scripts.forget(script.hash);

@@ -68,7 +68,8 @@ impl Failover {
 
     /// The healthy members with a Redis port, among this one and those that it is linked with.
     pub(in crate::redis) async fn healthy(&self, client: &Client) -> Starts {
-        let members = lock(&self.linked).iter().map(|(node, _)| *node).chain(client.rpc().home()).collect();
+        let members =
+            lock(&self.linked).iter().map(|(node, _)| *node).chain(client.internal().rpc().home()).collect();
         self.masters.healthy(client, members).await
     }
 
@@ -98,8 +99,8 @@ impl Failover {
         client: &Client,
         own: SocketAddr,
     ) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
-        let Some(local) = client.rpc().home() else { return Ok(Vec::new()) };
-        let mut ports = client.ask(local, RedisPort(own)).await?.0;
+        let Some(local) = client.internal().rpc().home() else { return Ok(Vec::new()) };
+        let mut ports = client.internal().ask(local, RedisPort(own)).await?.0;
         ports.retain(|(_, port)| *port != CLOSED);
         let before = std::mem::replace(&mut *lock(&self.linked), ports.clone());
         let mut lost = lock(&self.lost);
@@ -110,7 +111,7 @@ impl Failover {
 
     /// Whether most of this member's replicas have a quorum. A process without any tries the swarm.
     pub(in crate::redis) async fn has_quorum(&self, client: &Client) -> Result<bool, Error> {
-        let own = match client.rpc().home() {
+        let own = match client.internal().rpc().home() {
             Some(local) => masters::has_quorum(&client.status(local).await?),
             None => None,
         };
@@ -130,10 +131,11 @@ impl Failover {
         channels: &Channels,
         clients: &AtomicUsize,
     ) {
-        let Some(local) = client.rpc().home() else { return };
+        let Some(local) = client.internal().rpc().home() else { return };
         // The member may outlive its server. This runs when the server ends.
         let closing = client.clone();
-        let _closing = finish_anyway(boxed(async move { drop(closing.ask(local, RedisPort(CLOSED)).await) }));
+        let _closing =
+            finish_anyway(boxed(async move { drop(closing.internal().ask(local, RedisPort(CLOSED)).await) }));
         loop {
             // Repeat this in each round, since the member forgets the port when it joins another swarm.
             if self.other_ports(client, own).await.is_err() {
@@ -153,7 +155,7 @@ impl Failover {
             return Ok(());
         }
         let has_quorum = self.has_quorum(client).await?;
-        if lock(&self.demotion).is_due(has_quorum, client.now()) {
+        if lock(&self.demotion).is_due(has_quorum, client.internal().now()) {
             if !self.is_demoted.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     clients,
@@ -195,10 +197,11 @@ impl Failover {
 }
 
 async fn reads_most_partitions(client: &Client) -> Result<bool, Error> {
-    let partitions: Vec<_> = client.known_view().await?.partitions().collect();
+    let partitions: Vec<_> = client.internal().known_view().await?.partitions().collect();
     let step = partitions.len().div_ceil(PROBED_PARTITIONS).max(1);
-    let read =
-        |partition: PartitionRef| partition.in_parts(move |part| client.read_at(part, Query::Contents));
+    let read = |partition: PartitionRef| {
+        partition.in_parts(move |part| client.internal().read_at(part, Query::Contents))
+    };
     let answers = join_all(PROBED_PARTITIONS, partitions.into_iter().step_by(step).map(read)).await;
     Ok(2 * answers.iter().flatten().count() >= answers.len())
 }

@@ -33,18 +33,19 @@ impl Masters {
     /// The healthy ones among these members.
     pub(super) async fn healthy(&self, client: &Client, members: Vec<NodeId>) -> Starts {
         let (starts, until) = &mut *self.0.lock().await;
-        if *until <= client.now() {
+        if *until <= client.internal().now() {
             let client = &client.with_deadline(STATUS_TIMEOUT);
             let known = &*starts;
             let start = |node: NodeId| async move {
                 let Ok(status) = client.status(node).await else { return Some((node, *known.get(&node)?)) };
-                let start = i128::from(client.now().as_micros()) - i128::from(status.uptime_ms) * 1000;
+                let start =
+                    i128::from(client.internal().now().as_micros()) - i128::from(status.uptime_ms) * 1000;
                 let start = better_start(known.get(&node).copied(), start);
                 (!status.leaving && has_quorum(&status)?).then_some((node, start))
             };
             let found = join_all(ALL_AT_ONCE, members.into_iter().map(start)).await;
             *starts = found.into_iter().flatten().collect();
-            *until = client.now() + FRESH;
+            *until = client.internal().now() + FRESH;
         }
         starts.clone()
     }

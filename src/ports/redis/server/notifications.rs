@@ -125,11 +125,11 @@ pub(super) async fn listen(
     gap: &impl Fn(),
 ) {
     // A wait outlives every failover.
-    let client = &client.with_quorum_wait(client.deadline());
+    let client = &client.with_quorum_wait(client.internal().deadline());
     // By then, the first subscribers have stopped waiting for `ready`.
-    let due = client.now() + client.deadline();
+    let due = client.internal().now() + client.internal().deadline();
     let view = loop {
-        match client.known_view().await {
+        match client.internal().known_view().await {
             Ok(view) => break view,
             Err(_) => sleep(PAUSE).await,
         }
@@ -139,7 +139,7 @@ pub(super) async fn listen(
     let mut partitions: FuturesUnordered<_> =
         view.partitions().map(|partition| follow(partition, due)).collect();
     while let Some(Some(halves)) = partitions.next().await {
-        partitions.extend(halves.map(|half| follow(half, client.now())));
+        partitions.extend(halves.map(|half| follow(half, client.internal().now())));
     }
     ready.send_replace(false);
     gap();
@@ -156,10 +156,10 @@ async fn follow(
 ) -> Option<[PartitionRef; 2]> {
     let mut position = None;
     loop {
-        match client.events_at(partition, position).await {
+        match client.internal().events_at(partition, position).await {
             Ok((next, events)) => {
                 let starts_over = next != position && events.is_empty();
-                if starts_over && (position.is_some() || client.now() >= due) {
+                if starts_over && (position.is_some() || client.internal().now() >= due) {
                     gap();
                 }
                 if position.is_none() && next.is_some() && missing.fetch_sub(1, Ordering::Relaxed) == 1 {
@@ -174,7 +174,9 @@ async fn follow(
                 missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
                 return partition.halves().ok();
             }
-            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != partition.swarm) => {
+            Err(_)
+                if client.internal().known_view().await.is_ok_and(|view| view.swarm != partition.swarm) =>
+            {
                 return None;
             }
             Err(_) => sleep(PAUSE).await,

@@ -218,7 +218,12 @@ async fn a_subscriber_is_cut_off_after_an_outage_only_if_its_messages_have_expir
         let (members, mut link) = (members.clone(), link.clone());
         boxed(async move {
             link.wait_for(|is_linked| *is_linked).await.unwrap();
-            members.rpc().call(to, Request::Channels(request), Duration::from_secs(60)).await.unwrap()
+            members
+                .internal()
+                .rpc()
+                .call(to, Request::Channels(request), Duration::from_secs(60))
+                .await
+                .unwrap()
         })
     });
     let mut server = Server::start(net.client());

@@ -76,7 +76,7 @@ async fn outlast_a_writer(attempt_ms: u32) {
         for round in (0..).step_by(47).take_while(|_| !is_done.get()) {
             let began = tokio::time::Instant::now();
             let said = said(&client, &[&format!("incr {}", busy(round))]).await;
-            assert!(began.elapsed() <= client.deadline());
+            assert!(began.elapsed() <= client.internal().deadline());
             errors.extend(Some(said).filter(|it| it.starts_with('-')));
             sleep(50 * MS).await;
         }

@@ -446,7 +446,8 @@ async fn a_malformed_exec_ends_its_transaction_and_each_trim_breaks_a_watch() {
         // Alone, and in a transaction that must read the list.
         for trim in [format!("ltrim {key} 0 -1"), format!("multi\r\nllen {key}\r\nltrim {key} 0 -1\r\nexec")]
         {
-            let version = async || client.get_any(key.as_bytes()).await.unwrap().map(|entry| entry.version);
+            let version =
+                async || client.internal().get_any(key.as_bytes()).await.unwrap().map(|entry| entry.version);
             let before = version().await;
             answers(&client, None, format!("{trim}\r\n").as_bytes()).await;
             assert_eq!(version().await != before, changes, "{trim}");

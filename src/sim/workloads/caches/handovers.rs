@@ -106,7 +106,7 @@ impl Simulation {
             let is_flush = matches!(handover, Handover::Flush);
             let removal =
                 if is_flush { Operation::Clear { key: name } } else { Operation::Delete { key: name } };
-            writer.write(removal).await.map_err(|error| unserved(&error))?;
+            writer.internal().write(removal).await.map_err(|error| unserved(&error))?;
             match reader.get(key).await {
                 Ok(Some(_)) => {
                     Err(Violation::new("cached reads are linearizable", format!("not after a {handover:?}")))

@@ -31,9 +31,9 @@ fn steady_swarm() -> (Simulation, ReaderLink, Client) {
 fn ms_to_put(run: &mut Simulation, writer: &Client, key: &'static str) -> u64 {
     let writer = writer.clone();
     let put = async move {
-        let began = writer.now();
+        let began = writer.internal().now();
         writer.put(key, "new").await.unwrap();
-        Ok(writer.now().as_millis() - began.as_millis())
+        Ok(writer.internal().now().as_millis() - began.as_millis())
     };
     run.run_task(boxed(put)).unwrap()
 }

@@ -12,7 +12,7 @@ use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::{Answer, Edits, Key, Query, joined, strings};
 
 async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
-    match client.of_all_kinds().read(Query::GetIn { key: key.clone() }).await? {
+    match client.internal().of_all_kinds().internal().read(Query::GetIn { key: key.clone() }).await? {
         Answer::Entry(entry) => Ok(entry.map(AnyEntry::from)),
         _ => Err(unexpected()),
     }
@@ -81,7 +81,7 @@ async fn at_once(
         return take(Shown::whole(kind, &entry.value, ttl_ms)).map(|()| true);
     }
     let each = vec![Edits::of(kind, Action::Flat)];
-    let tried = client.try_edits(key.clone(), version, Edits::default(), each).await?.pop();
+    let tried = client.internal().try_edits(key.clone(), version, Edits::default(), each).await?.pop();
     match tried.filter(|tried| tried.exists).and_then(|tried| tried.result.ok()) {
         Some(flat) if strings(&flat.strings).count() < MAX_NAMED => {
             take(Shown::whole(kind, &flat.strings, ttl_ms)).map(|()| true)
@@ -103,7 +103,8 @@ async fn in_pages(
     };
     let ask = async |action| {
         let each = vec![Edits::of(kind, action)];
-        let mut tried = client.try_edits(key.clone(), Some(version), Edits::default(), each).await?;
+        let mut tried =
+            client.internal().try_edits(key.clone(), Some(version), Edits::default(), each).await?;
         Ok::<_, Error>(tried.pop().and_then(|tried| tried.result.ok()).map(|result| result.strings))
     };
     let head = if kind == Kind::Stream { ask(Action::Head).await? } else { Some(Vec::new()) };

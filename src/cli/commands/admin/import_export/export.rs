@@ -175,7 +175,7 @@ impl Command for Export {
 }
 
 async fn list(client: &Client, wanted: &Wanted) -> Result<Listing<ListingSpool>, Failure> {
-    client.of_all_kinds().list_at_one_moment(wanted, ListingSpool::default).await
+    client.internal().of_all_kinds().internal().list_at_one_moment(wanted, ListingSpool::default).await
 }
 
 /// Prints nothing until it has all keys of one moment.
@@ -231,7 +231,7 @@ async fn complete(
                 break collection::changed(&key, &entry);
             }
         };
-        if *until.get_or_insert(Instant::now() + client.deadline()) <= Instant::now() {
+        if *until.get_or_insert(Instant::now() + client.internal().deadline()) <= Instant::now() {
             return Err(Failure::new(Code::Conflict, cause));
         }
         tokio::time::sleep(PAUSE).await;
@@ -250,8 +250,9 @@ async fn print_live(
         collection::read(client, &key, &entry, |shown| lines.print(&key, shown)).await
     };
     if database.is_none_or(|only| only == Database::FIRST) {
-        let mut entries =
-            client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
+        let mut entries = client
+            .internal()
+            .list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
         while let Some((name, entry)) = entries.try_next().await? {
             print(name.into(), entry).await?;
         }

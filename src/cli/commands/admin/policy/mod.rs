@@ -38,7 +38,7 @@ async fn apply(
     change: PolicyChange,
     has_followed: impl Fn(&SwarmView, &PartitionStatus) -> bool,
 ) -> Result<Vec<NodeStatus>, Failure> {
-    client.ask(view.node, ChangePolicy { swarm: view.swarm, change }).await?;
+    client.internal().ask(view.node, ChangePolicy { swarm: view.swarm, change }).await?;
     let followed = async {
         let mut last_note = String::new();
         let mut noted_at = Instant::now();
@@ -52,7 +52,7 @@ async fn apply(
                 );
                 Failure::new(Code::Unknown, message)
             })?;
-            let statuses = client.statuses(&view, ANSWER_LIMIT).await;
+            let statuses = client.internal().statuses(&view, ANSWER_LIMIT).await;
             let led = statuses.iter().flat_map(NodeStatus::led);
             let mut open = NodeStatus::partitions(view.partitions, &statuses);
             for replica in led.filter(|it| !it.quorum().is_joint() && has_followed(&view, it)) {

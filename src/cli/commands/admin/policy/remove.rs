@@ -55,7 +55,7 @@ impl Remove {
         let named = choose(&self.node, members.iter().copied());
         // A node that has only just stopped counts as present, and would not answer.
         view.members.retain(|member| named != Ok(member.node));
-        let statuses = client.statuses(&view, ANSWER_LIMIT).await;
+        let statuses = client.internal().statuses(&view, ANSWER_LIMIT).await;
         let runs = |node: &NodeId| {
             *node == view.node || statuses.iter().any(|it| it.node == *node || it.links.contains(node))
         };
@@ -95,7 +95,9 @@ impl Remove {
 /// The nodes that those with these statuses are linked with or dial. Learns their names.
 async fn peers_of(client: &Client, statuses: &[NodeStatus]) -> BTreeSet<NodeId> {
     let client = &client.with_deadline(ANSWER_LIMIT);
-    let ask = |node| async move { tokio::join!(client.ask(node, ListPeers), learn_from(client, node)).0 };
+    let ask = |node| async move {
+        tokio::join!(client.internal().ask(node, ListPeers), learn_from(client, node)).0
+    };
     let reports = join_all(ALL_AT_ONCE, statuses.iter().map(|status| status.node).map(ask)).await;
     reports.into_iter().flatten().flat_map(|report| report.0).map(|peer| peer.node).collect()
 }

@@ -71,7 +71,7 @@ fn on_ring(view: &SwarmView) -> impl Iterator<Item = NodeId> {
 
 async fn change(client: &Client, view: &SwarmView, count: ReplicaCount) -> Result<(), Failure> {
     let named = |nodes: BTreeSet<NodeId>| units::first_few(nodes.into_iter().map(name)).join(", ");
-    let statuses = client.statuses(view, ANSWER_LIMIT).await;
+    let statuses = client.internal().statuses(view, ANSWER_LIMIT).await;
     if count_without_majority(client, view, &statuses, None, ANSWER_LIMIT).await > 0 {
         let message = "nothing was changed: a partition has no quorum; `roundtable status` shows why";
         return Err(Failure::new(Code::NoQuorum, message));
@@ -112,7 +112,7 @@ pub(crate) async fn note_other_count(node: &Node, told: Option<ReplicaCount>) {
     let Some(told) = told else { return };
     // By then it has heard from the members.
     node.ready().await;
-    if let Ok(count) = replica_count(&node.client().erased(), node.id()).await
+    if let Ok(count) = replica_count(&node.client(), node.id()).await
         && count != told
     {
         let count = count.get();

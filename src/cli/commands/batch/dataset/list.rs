@@ -33,7 +33,8 @@ impl Command for List {
         let session = connect(target).await?;
         let mut datasets: Vec<_> = session.client.datasets().try_collect().await?;
         datasets.sort_by(|(one, _), (other, _)| one.cmp(other));
-        let nodes: Vec<_> = session.client.known_view().await?.holders().map(|member| member.node).collect();
+        let nodes: Vec<_> =
+            session.client.internal().known_view().await?.holders().map(|member| member.node).collect();
         let census = Census::of(&session.client, &datasets, &nodes, Evidence::Index, RESPONSE_LIMIT).await;
         let flawed: Option<BTreeMap<_, _>> =
             census.ok().map(|census| census.flawed.into_iter().map(|it| (it.id, it)).collect());

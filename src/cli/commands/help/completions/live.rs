@@ -39,12 +39,12 @@ async fn collect(
     let target = Target::of(&target).ok()?;
     let client = async || {
         let connection = connect::connection(&target).ok()?.connect().await.ok()?;
-        Some(connection.client().erased().with_deadline(target.timeout))
+        Some(connection.client().with_deadline(target.timeout))
     };
     match kind {
         Live::Keys => {
             let options = ListOptions { names_only: true, ..ListOptions::default() };
-            take(typed, client().await?.list_keys(typed.as_bytes(), options), names).await
+            take(typed, client().await?.internal().list_keys(typed.as_bytes(), options), names).await
         }
         Live::Locks => take(typed, client().await?.locks(), names).await,
         Live::Datasets => take(typed, client().await?.datasets(), names).await,

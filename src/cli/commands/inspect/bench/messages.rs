@@ -101,7 +101,7 @@ impl Receivers {
                 }
             }
         };
-        Ok(timeout(client.deadline(), owned).await.map_err(|_| Error::TimedOut)??)
+        Ok(timeout(client.internal().deadline(), owned).await.map_err(|_| Error::TimedOut)??)
     }
 
     pub(super) fn sender(&self, lane: usize) -> Sender {
@@ -144,7 +144,8 @@ impl Sender {
         self.stamp += self.lanes;
         body[..STAMP_BYTES].copy_from_slice(&self.stamp.to_be_bytes());
         client.publish(channel(&self.name, number), body).await.map_err(|error| error.kind.to_string())?;
-        let arrival = timeout(client.deadline(), arrived.wait_for(|stamp| *stamp == self.stamp)).await;
+        let arrival =
+            timeout(client.internal().deadline(), arrived.wait_for(|stamp| *stamp == self.stamp)).await;
         arrival.map(drop).map_err(|_| "the message did not arrive".to_owned())
     }
 }

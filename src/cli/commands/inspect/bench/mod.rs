@@ -346,7 +346,7 @@ impl Worker {
     }
 
     async fn cycle(&mut self) -> Result<(), LockError> {
-        let limit = self.plan.duration.saturating_add(self.client.deadline());
+        let limit = self.plan.duration.saturating_add(self.client.internal().deadline());
         self.client.lock(key(self.locks.next())).wait(limit).acquire().await?.release().await
     }
 }

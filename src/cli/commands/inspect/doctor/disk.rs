@@ -64,7 +64,7 @@ pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Findin
 /// The data directories of the swarm's nodes on this machine: all of them, and one for each disk.
 async fn of_nodes(target: &Target) -> Option<(Vec<PathBuf>, Vec<PathBuf>)> {
     let connection = connection(target).ok()?.connect().await.ok()?;
-    let client = connection.client().erased();
+    let client = connection.client();
     let view = client.view().await.ok()?;
     let paths = statuses(&client, &view).await.into_iter().filter_map(|status| Some(status.storage?.path));
     let paths: BTreeSet<PathBuf> = paths.map(PathBuf::from).filter(|path| path.is_absolute()).collect();

@@ -83,7 +83,7 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
         }
         Err(error) => return vec![Finding::problem("swarm", described(&error), fix_for(cause.as_ref()))],
     };
-    let client = connection.client().erased().with_deadline(target.timeout);
+    let client = connection.client().with_deadline(target.timeout);
     let (checkup, reading) = match read(&connection, &client, &target).await {
         Ok(read) => read,
         Err(error) => {

@@ -109,7 +109,7 @@ pub(crate) async fn answer(
     };
     let checkup = Checkup::look(client, view, Purpose::Members).await;
     let Checkup { view, statuses, peers, .. } = &checkup;
-    let upgrade = client.upgrade_of(view, statuses).await;
+    let upgrade = client.internal().upgrade_of(view, statuses).await;
     let notes = cut_off_text(view, &shown.details)
         + &crowded_text(view)
         + replicas_text(&checkup)

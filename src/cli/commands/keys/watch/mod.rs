@@ -146,7 +146,8 @@ struct Steps {
 
 impl Steps {
     fn new(watch: &Watched, session: &Session) -> Self {
-        let watcher = Watcher::new(session.client.of_all_kinds(), watch.key.clone(), !watch.prefix);
+        let watcher =
+            Watcher::new(session.client.internal().of_all_kinds(), watch.key.clone(), !watch.prefix);
         let at_outage = if watch.reconnects { AtOutage::WaitAndTell } else { AtOutage::End };
         Self {
             changes: Follower::new(watcher, at_outage, session),

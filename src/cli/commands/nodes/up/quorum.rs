@@ -23,7 +23,7 @@ pub(crate) struct Cure {
 }
 
 pub(crate) async fn cure(node: &Node) -> Cure {
-    let client = node.client().erased();
+    let client = node.client();
     let Ok(view) = named_view(&client).await else { return Cure::default() };
     let checkup = Checkup::look(&client, view, Purpose::Quorum).await;
     let loss = checkup.quorum_loss();
@@ -40,7 +40,7 @@ pub(crate) async fn cure(node: &Node) -> Cure {
 /// What the other nodes can't do while this one is stopped; `None`: they have a quorum without it.
 pub(crate) async fn loss_without(node: &Node) -> Option<String> {
     // Without a swarm, the node has no view.
-    let client = node.swarm().map(|_| node.client().erased())?;
+    let client = node.swarm().map(|_| node.client())?;
     let lost = Checkup::look(&client, client.view().await.ok()?, Purpose::Quorum).await.lost_by_end();
     (lost > 0).then(|| {
         format!(

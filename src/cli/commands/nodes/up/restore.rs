@@ -139,7 +139,7 @@ impl FromBackup {
         }
         note("restoring: clients and other nodes wait until that is complete");
         let interrupted = || unfinished(&Failure::new(Code::Interrupted, "interrupted"));
-        let client = node.client().erased().with_deadline(target.timeout);
+        let client = node.client().with_deadline(target.timeout);
         let verified = async {
             node.in_swarm().await;
             run.aim(node, target);

@@ -119,7 +119,7 @@ impl NodeRun<'_> {
         let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node), node.reach())
             .expecting(self.up.expect.is_some())
             .storing_in(storage.path());
-        let mut screen = Screen::new(node.client().erased(), output);
+        let mut screen = Screen::new(node.client(), output);
         let notes = join(note_other_count(&node, self.up.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
         let arrival = async {

@@ -114,7 +114,7 @@ impl NodeRun<'_> {
             drop(ports);
             ports = self.up.listen_at(orders, tls).await?;
         }
-        let client = self.up.cache.client(&started.node.client()).erased();
+        let client = self.up.cache.client(&started.node.client());
         let http = ports.http.map(|listener| listener.serve_health(&client));
         Ok(SettledPorts { client, redis: ports.redis, http, has_tls: ports.tls.is_some() })
     }

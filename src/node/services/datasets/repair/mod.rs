@@ -121,10 +121,10 @@ impl Repair {
             let Some(situation) = self.situation(swarm).await else { return };
             match &mut self.ledger {
                 Some(ledger) => ledger.note_situation(situation),
-                none => *none = Some(Ledger::new(situation, self.client.now())),
+                none => *none = Some(Ledger::new(situation, self.client.internal().now())),
             }
         }
-        let now = self.client.now();
+        let now = self.client.internal().now();
         if let Some(ledger) = &mut self.ledger {
             store.with_index(|index| ledger.note_index(index, now));
             for (id, age) in self.blocks.given_up_since(&mut self.cursor) {
@@ -161,7 +161,7 @@ impl Repair {
     }
 
     async fn ask_own_node<A: Listed>(&self, request: A) -> Option<A::Answer> {
-        A::answer_in(self.client.rpc().call(self.me, request.into(), RESPONSE_LIMIT).await.ok()?)
+        A::answer_in(self.client.internal().rpc().call(self.me, request.into(), RESPONSE_LIMIT).await.ok()?)
     }
 
     async fn handle(&mut self, outcome: Outcome) {
@@ -170,7 +170,7 @@ impl Repair {
             self.look().await;
         }
         let Some(ledger) = &mut self.ledger else { return };
-        let now = self.client.now();
+        let now = self.client.internal().now();
         if outcome.changes_store() {
             self.blocks.store().with_index(|index| ledger.note_index(index, now));
         }
@@ -179,7 +179,7 @@ impl Repair {
 
     /// Lets the ledger make its decisions, without holding up the runtime.
     async fn plan(&mut self) {
-        let now = self.client.now();
+        let now = self.client.internal().now();
         if let Some(mut ledger) = self.ledger.take_if(|ledger| ledger.unplanned() > MAX_INLINE_BLOCKS) {
             let planned = spawn_blocking(move || {
                 ledger.plan(now);
@@ -192,7 +192,7 @@ impl Repair {
     async fn begin_tasks(&mut self) {
         self.plan().await;
         let Some(ledger) = &mut self.ledger else { return };
-        for task in ledger.tasks(self.client.now()) {
+        for task in ledger.tasks(self.client.internal().now()) {
             let placement = ledger.situation().placement.clone();
             let worker = Worker { client: self.client.clone(), blocks: Arc::clone(&self.blocks), placement };
             self.in_flight.spawn(boxed(worker.run(task)));
@@ -203,7 +203,7 @@ impl Repair {
 
     /// Responds to the requests for the count if it is up to date, or their time is over. Returns whether it has.
     fn end_count(&mut self) -> bool {
-        let now = self.client.now();
+        let now = self.client.internal().now();
         let is_counted =
             self.counting.is_some() && self.ledger.as_ref().is_none_or(|ledger| ledger.is_counted(now));
         let Some((_, requests)) = self.counting.take_if(|(until, _)| is_counted || *until <= Instant::now())

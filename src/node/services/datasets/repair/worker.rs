@@ -135,14 +135,14 @@ impl Worker {
         blocks: Vec<BlockId>,
         names: &BTreeMap<DatasetId, Vec<u8>>,
     ) -> Outcome {
-        let until = self.client.now() + COPY_TIME;
+        let until = self.client.internal().now() + COPY_TIME;
         let (mut copied, mut stop) = (Vec::new(), None);
         for block in blocks {
             match self.send(peer, block, names.get(&block.dataset)).await {
                 Ok(is_there) => copied.extend(is_there.then_some(block)),
                 Err(failure) => stop = Some((block, failure)),
             }
-            if stop.is_some() || self.client.now() >= until {
+            if stop.is_some() || self.client.internal().now() >= until {
                 break;
             }
         }
@@ -230,7 +230,12 @@ impl Worker {
 
     async fn call(&self, node: NodeId, request: BlockRequest) -> Option<Response> {
         let request = Request::Blocks { swarm: self.placement.swarm(), request };
-        self.client.rpc().call_with_soft_timeout(node, request, RESPONSE_LIMIT, BLOCK_LIMIT).await.ok()
+        self.client
+            .internal()
+            .rpc()
+            .call_with_soft_timeout(node, request, RESPONSE_LIMIT, BLOCK_LIMIT)
+            .await
+            .ok()
     }
 }
 

@@ -118,7 +118,7 @@ async fn a_member_that_was_away_gets_the_blocks_that_it_lacks() {
 async fn a_scratch_dataset_has_one_copy_and_keeps_no_member_from_being_removed() {
     let members = Members::new();
     let client = members.client();
-    assert!(client.allows_scratch().await);
+    assert!(client.internal().allows_scratch().await);
     let mut writer = client.dataset("text").create_scratch(Format::Lines).await.unwrap();
     writer.write(b"one\n").await.unwrap();
     let block = BlockId { dataset: writer.finish().await.unwrap().id, number: 0 };

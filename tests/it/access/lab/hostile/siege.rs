@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roundtable::{
-    BlockInfo, BlockRefusal, DatasetId, Format, Net, NodeId, Order, PartitionId, Rpc, Secret, SwarmId,
-    SwarmState, Ticket, Version, WorkError,
+    BlockInfo, BlockRefusal, DatasetId, Format, NodeId, Order, PartitionId, Secret, SwarmId, SwarmState,
+    Ticket, Version, WorkError,
 };
 use roundtable_core::codec;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{JobId, ReplicaId};
 use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, Responder, Role, Unhandled};
+use roundtable_net::{Net, Rpc};
 use roundtable_node::DEFAULT_PARTITIONS;
 use roundtable_wire::raft::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotChunk};
 use roundtable_wire::{
