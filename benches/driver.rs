@@ -14,7 +14,7 @@ use roundtable::{NodeId, PartitionId, SessionId};
 use roundtable_core::codec;
 use roundtable_core::os::{micros_since_boot, thread_time};
 use roundtable_core::time::Timestamp;
-use roundtable_replication::{Change, ChangeError, Driver, DriverConfig, Outcome, Output, Role};
+use roundtable_replication::{Change, ChangeError, MultiRaft, MultiRaftConfig, Outcome, Output, Role};
 use roundtable_state_machine::{Operation, Origin, Query};
 use roundtable_wire::raft::GroupMessage;
 
@@ -28,7 +28,7 @@ const VALUE_BYTES: usize = 100;
 const KEYS: u16 = 1000;
 
 struct Cluster {
-    nodes: Vec<Driver>,
+    nodes: Vec<MultiRaft>,
     inboxes: Vec<Vec<(NodeId, Vec<u8>)>>,
     /// The node that leads each group.
     leaders: Vec<usize>,
@@ -56,9 +56,9 @@ impl Cluster {
         let now = now();
         let driver = |node: usize| {
             let rng = StdRng::seed_from_u64(node as u64);
-            Driver::new(id(node), DriverConfig::default(), rng, now)
+            MultiRaft::new(id(node), MultiRaftConfig::default(), rng, now)
         };
-        let mut nodes: Vec<Driver> = (0..3).map(driver).collect();
+        let mut nodes: Vec<MultiRaft> = (0..3).map(driver).collect();
         nodes[0].create(GROUPS, now);
         for node in &mut nodes[1..] {
             node.join(GROUPS);

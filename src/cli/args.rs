@@ -486,7 +486,7 @@ mod tests {
     #[cfg(unix)]
     mod texts {
         use super::*;
-        use crate::output::advice::Aim;
+        use crate::output::advice::SwarmOptions;
 
         /// The help of all commands. Its diff shows each change of the interface.
         const HELP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/help.txt");
@@ -568,7 +568,11 @@ mod tests {
             assert!(commands.len() > 100, "{commands:?}");
             commands.sort();
             commands.dedup();
-            let aim = Aim { swarm: Some("shop".into()), servers: vec!["db:7400".into()], ..Aim::default() };
+            let aim = SwarmOptions {
+                swarm: Some("shop".into()),
+                servers: vec!["db:7400".into()],
+                ..SwarmOptions::default()
+            };
             let mut faults = Vec::new();
             for command in commands {
                 let aimed = aim.applied(&format!("`roundtable {command}`"));

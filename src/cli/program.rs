@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::args::{self, Invocation};
 use crate::output::exit::{Code, Failure, without_tickets};
 use crate::output::journal::{Priority, marked};
-use crate::output::outlet::Stream;
+use crate::output::queue::Stream;
 use crate::output::render::{Format, Output};
 use crate::{options, os, output, supervisor};
 
@@ -90,7 +90,7 @@ fn run_command(args: Vec<OsString>) -> ExitCode {
     let may_be_interrupted =
         outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
-    let is_written = output::outlet::finish(os::insists);
+    let is_written = output::queue::finish(os::insists);
     if may_be_interrupted || !is_written {
         os::pass_on_ctrl_c();
     }

@@ -27,8 +27,8 @@ pub async fn replica_count(client: &Client, node: NodeId) -> Result<ReplicaCount
 }
 
 impl Layout {
-    pub fn of(Description { hosts, facts, disk_hangs, .. }: Description, replicas: ReplicaCount) -> Self {
-        Self { hosts: hosts.into_iter().collect(), replicas, level: facts.level, disk_hangs }
+    pub fn of(Description { hosts, metadata, disk_hangs, .. }: Description, replicas: ReplicaCount) -> Self {
+        Self { hosts: hosts.into_iter().collect(), replicas, level: metadata.level, disk_hangs }
     }
 
     /// Asks the node whose view this is.

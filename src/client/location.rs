@@ -7,7 +7,6 @@ use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use crate::report::json::NamedBytes;
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
-use roundtable_net::Rpc;
 use roundtable_ring::RingPosition;
 use roundtable_wire::SwarmView;
 

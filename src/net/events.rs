@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{Responder, Role, Unhandled};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_wire::Rival;
+use roundtable_wire::SwarmConflict;
 
 /// Handles links, requests and messages. The link's tasks call it: it must return soon and must not block.
 pub trait Inbound: Send + Sync + 'static {
@@ -109,7 +109,7 @@ pub enum NetEvent {
         /// The other end of the connection.
         peer: NodeId,
         /// That swarm or twin.
-        rival: Rival,
+        rival: SwarmConflict,
     },
     /// This process can now be reached at this address too.
     NewListenAddress(String),

@@ -15,7 +15,8 @@ use tokio_util::task::TaskTracker;
 use crate::address::{self, dialable};
 use crate::auth::access::Access;
 use crate::auth::{self, LocalNode};
-use crate::discovery::{self, book::Book};
+use crate::discovery;
+use crate::discovery::address_book::AddressBook;
 use crate::link::outbox::QueueBudget;
 use crate::link::registry::Registry;
 use crate::link::{self, BLOCKED, Link, exchange};
@@ -66,7 +67,7 @@ pub(crate) struct NetState {
     pub(crate) registry: Arc<Registry>,
     /// What waits for clients.
     pub(crate) client_queues: Arc<QueueBudget>,
-    pub(crate) book: Mutex<Book>,
+    pub(crate) book: Mutex<AddressBook>,
     pub(crate) book_changed: Notify,
     pub(crate) relays: Mutex<link::relay::Relays>,
     /// Members, and where nodes of this machine have reached them.
@@ -127,8 +128,8 @@ impl Net {
             registry: Registry::new(us.node, config.heartbeat, config.budget),
             client_queues: QueueBudget::new(config.client_queues),
             book: Mutex::new(match config.role {
-                Role::Member => Book::new(us.node, rand::random()),
-                Role::Client => Book::of_client(us.node, rand::random()),
+                Role::Member => AddressBook::new(us.node, rand::random()),
+                Role::Client => AddressBook::of_client(us.node, rand::random()),
             }),
             book_changed: Notify::new(),
             relays: Mutex::default(),

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
 use super::date::steady_date;
-use super::discovery::book::{DialFailure, DialTarget};
+use super::discovery::address_book::{DialFailure, DialTarget};
 use super::discovery::instance::Instance;
 use super::discovery::mdns::{QuerySchedule, send_query};
 use super::link::connection::{AUTH_LIMIT, Connection, host, serve};

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::*;
 use crate::Rpc;
-use crate::discovery::book::Book;
+use crate::discovery::address_book::AddressBook;
 use roundtable_core::access::Secret;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
@@ -625,7 +625,7 @@ async fn a_new_connection_of_a_client_replaces_its_silent_link() {
     (client.role, client.heartbeat) = (Role::Client, Heartbeat { interval: SOON, limit: SOON });
     let (mut node, client) = (start(node).await, start(client).await);
     // A client's own book dials nothing while it has a link.
-    *lock(&client.net.shared.book) = Book::new(client.id(), 0);
+    *lock(&client.net.shared.book) = AddressBook::new(client.id(), 0);
     let address = node.address();
     client.net.dial(&address).unwrap();
     node.until_up(client.id()).await;

@@ -3,7 +3,7 @@
 //! Depend on this crate if your application embeds a [`Node`]. It builds no command line, and no Redis or HTTP port.
 //! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
 //!
-//! This crate uses `roundtable-client`, `roundtable-net` and `roundtable-core`. What its documentation shows is as
+//! This crate uses `roundtable-client`, `roundtable-net` and `roundtable-protocol`. What its documentation shows is as
 //! stable as the crate `roundtable`. What it hides is for the other crates of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
@@ -48,7 +48,7 @@ pub mod internal {
     pub mod account {
         pub use crate::machine::account::*;
     }
-    pub use crate::data::KeptNode;
+    pub use crate::data::DataDirInfo;
     pub use crate::machine::id as machine_id;
     pub use crate::machine::reach::reach_of;
     #[cfg(any(test, feature = "testing"))]

@@ -1,8 +1,8 @@
 //! The whole node without I/O: links, messages, requests and time go in; messages, responses and events come out.
 //!
-//! [`Core`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
-//! ([`JoinedSwarm`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
-//! [`Core::poll_output`] until it returns `None`, and [`Core::handle_deadline`] at [`Core::next_deadline`].
+//! [`Protocol`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
+//! ([`JoinedMember`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
+//! [`Protocol::poll_output`] until it returns `None`, and [`Protocol::handle_deadline`] at [`Protocol::next_deadline`].
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
 
@@ -29,7 +29,7 @@ use rand::{Rng, RngExt, SeedableRng};
 pub use event::{MemberChange, NodeEvent};
 pub use same_name::{Creation, SealPurpose, Seeds};
 pub use swarm::{
-    Handover, JoinedSwarm, KnownMembers, Leaving, MemberNotes, PastMembers, RememberedMember, StoredBlocks,
+    Handover, JoinedMember, KnownMembers, Leaving, MemberNotes, PastMembers, RememberedMember, StoredBlocks,
     StrandedBlocks, TakesData, WriteAdmission,
 };
 pub use warnings::WarningLimiter;
@@ -63,9 +63,9 @@ const SECOND_WINDOW: Duration = Duration::from_secs(5);
 /// give up its vote, and a disk that doesn't count as hanging may take seconds for each.
 pub const REQUESTED_STOP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The configuration of a [`Core`].
+/// The configuration of a [`Protocol`].
 #[derive(Debug, Clone)]
-pub struct CoreConfig {
+pub struct ProtocolConfig {
     /// Name of the swarm.
     pub name: String,
     /// The node's own name, for people.
@@ -100,7 +100,7 @@ pub struct CoreConfig {
     pub ticket: Hidden<String>,
     /// Whether the node keeps its data across a restart.
     pub durable: bool,
-    /// Snapshots of more bytes are written beside the batches: [`DriverConfig::batch_snapshot_bytes`](roundtable_replication::DriverConfig::batch_snapshot_bytes).
+    /// Snapshots of more bytes are written beside the batches: [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
     pub batch_snapshot_bytes: usize,
     /// The node's incarnation as a member: higher than any before a restart.
     pub incarnation: u64,
@@ -151,7 +151,7 @@ pub enum Output {
     Send { to: NodeId, message: Message },
     /// Persist that the node is in this swarm, before anything else of the swarm.
     Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
-    /// Persist the swarm's level; report with [`Core::level_saved`]. If the disk is full, this output comes again.
+    /// Persist the swarm's level; report with [`Protocol::level_saved`]. If the disk is full, this output comes again.
     SaveLevel(Level),
     /// Link only with members of at least this level.
     Require(Level),
@@ -165,9 +165,9 @@ pub enum Output {
     Grown(Growth),
     /// Persist the placement policy. Nothing waits for that: the other members know it, too.
     SavePolicy(PlacementPolicy),
-    /// Persist these writes; report with [`Core::persisted`].
+    /// Persist these writes; report with [`Protocol::persisted`].
     Persist { batch: u64, writes: Vec<roundtable_replication::Write> },
-    /// Write this snapshot without delaying the writes above; report with [`Core::saved`].
+    /// Write this snapshot without delaying the writes above; report with [`Protocol::saved`].
     Save(roundtable_replication::LargeSnapshot),
     /// This snapshot is not needed any more.
     Discard(u64),
@@ -175,14 +175,14 @@ pub enum Output {
     Respond { request_id: u64, response: Response },
     /// Forward a request, and answer with its response. A spare member is dialled first.
     Forward { request_id: u64, to: NodeId, request: Box<Request> },
-    /// Ask a linked member for its status, and report with [`JoinedSwarm::note_disk_of`] whether it has a data directory.
+    /// Ask a linked member for its status, and report with [`JoinedMember::note_disk_of`] whether it has a data directory.
     AskForDisk { node: NodeId },
-    /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
+    /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Protocol::note_origin`].
     AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
-    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Core::note_descent`].
+    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Protocol::note_descent`].
     AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
     /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
-    SaveTwin(Option<roundtable_wire::Rival>),
+    SaveTwin(Option<roundtable_wire::SwarmConflict>),
     /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
     ShareAccess { node: NodeId },
     /// Keep a link to this member.
@@ -202,7 +202,7 @@ pub enum Output {
     /// Report an event to the application that runs the node.
     Event(NodeEvent),
     /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
-    /// break all seals; report with [`Core::attempt_ended`].
+    /// break all seals; report with [`Protocol::attempt_ended`].
     Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
     Left,
@@ -212,15 +212,15 @@ pub enum Output {
 #[derive(Debug)]
 enum Stage {
     Searching(Box<SwarmSearch>),
-    Serving(Box<JoinedSwarm>),
+    Serving(Box<JoinedMember>),
     Left,
 }
 
 /// A node without I/O.
 #[derive(Debug)]
-pub struct Core {
+pub struct Protocol {
     me: NodeId,
-    config: CoreConfig,
+    config: ProtocolConfig,
     rng: StdRng,
     started: Timestamp,
     /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
@@ -231,7 +231,7 @@ pub struct Core {
     /// Whether the swarm is not known to hold a key; see `same_name`.
     empty: bool,
     next_hello: Timestamp,
-    /// The peers whose hello waits for a ping: see [`Core::repeat_hellos`].
+    /// The peers whose hello waits for a ping: see [`Protocol::repeat_hellos`].
     unrepeated: BTreeSet<NodeId>,
     /// Whether the last check found that all other members left without handing over data.
     deserted: bool,
@@ -253,11 +253,11 @@ pub struct Core {
     outputs: VecDeque<Output>,
 }
 
-impl Core {
+impl Protocol {
     /// A node that looks for a swarm or, with `resume`, returns to its previous one.
     pub fn new(
         me: NodeId,
-        mut config: CoreConfig,
+        mut config: ProtocolConfig,
         resume: Option<Resume>,
         seed: u64,
         now: Timestamp,
@@ -562,7 +562,7 @@ impl Core {
         self.jobs = jobs;
     }
 
-    /// Hands over all leaderships, because this node is about to stop; [`Core::has_handed_over`] tells when that is
+    /// Hands over all leaderships, because this node is about to stop; [`Protocol::has_handed_over`] tells when that is
     /// done.
     pub fn hand_over(&mut self, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
@@ -641,7 +641,7 @@ impl Core {
         }
     }
 
-    /// When [`Core::handle_deadline`] is due.
+    /// When [`Protocol::handle_deadline`] is due.
     pub fn next_deadline(&self, now: Timestamp) -> Timestamp {
         let of_stage = match &self.stage {
             Stage::Searching(search) => match search.decide(now) {
@@ -700,7 +700,7 @@ impl Core {
     }
 
     /// The swarm that this node serves in.
-    pub fn serving(&mut self) -> Option<&mut JoinedSwarm> {
+    pub fn serving(&mut self) -> Option<&mut JoinedMember> {
         match &mut self.stage {
             Stage::Serving(swarm) => Some(swarm),
             Stage::Searching(_) | Stage::Left => None,
@@ -788,11 +788,11 @@ impl Core {
         partitions: PartitionCount,
         level: Level,
         now: Timestamp,
-    ) -> Box<JoinedSwarm> {
-        Box::new(JoinedSwarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
+    ) -> Box<JoinedMember> {
+        Box::new(JoinedMember::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
     }
 
-    fn serve(&mut self, mut swarm: Box<JoinedSwarm>, now: Timestamp) {
+    fn serve(&mut self, mut swarm: Box<JoinedMember>, now: Timestamp) {
         swarm.set_expelled(self.expelled.clone());
         let id = swarm.id();
         if self.config.creation == Creation::AtOnce {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Core, LastCopies, REQUESTED_STOP_LIMIT, Stage};
+use super::{LastCopies, Protocol, REQUESTED_STOP_LIMIT, Stage};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -14,7 +14,7 @@ use roundtable_wire::{
     StorageStatus, SwarmState, SwarmView, Verification,
 };
 
-impl Member for Core {
+impl Member for Protocol {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
         match &self.stage {
             Stage::Serving(swarm) if !swarm.is_undecided() => {

@@ -4,12 +4,12 @@
 //! must still dissolve into theirs while it is empty. So such a peer gets a link at first, and hears of no swarm to join.
 //! If its hello shows no swarm to give way to, older members are refused from then on, and told that the versions differ.
 
-use super::{Core, Output, Stage};
+use super::{Output, Protocol, Stage};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_wire::{Hello, Message, SwarmState};
 
-impl Core {
+impl Protocol {
     /// The level of the node's swarm; the lowest without one.
     pub fn level(&self) -> Level {
         match &self.stage {

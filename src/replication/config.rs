@@ -9,7 +9,7 @@ use roundtable_core::id::{NodeId, ReplicaId};
 
 /// Timing of all groups of a node. All nodes of a swarm must agree on `lease`.
 #[derive(Debug, Clone)]
-pub struct DriverConfig {
+pub struct MultiRaftConfig {
     /// The interval at which the driver handles groups with pending work; it handles all groups with each heartbeat.
     /// The durations below are counted in ticks, except `lease`.
     pub tick: Duration,
@@ -36,11 +36,11 @@ pub struct DriverConfig {
     /// A snapshot of more bytes is not written with a batch, but beside the batches: [`Output::Save`](super::Output::Save).
     pub batch_snapshot_bytes: usize,
     /// Whether the node stores its replicas across restarts: then the driver sends nothing that depends on a write
-    /// before [`Driver::persisted`](super::Driver::persisted) confirms that write.
+    /// before [`MultiRaft::persisted`](super::MultiRaft::persisted) confirms that write.
     pub durable: bool,
 }
 
-impl Default for DriverConfig {
+impl Default for MultiRaftConfig {
     fn default() -> Self {
         Self {
             tick: Duration::from_millis(50),
@@ -59,7 +59,7 @@ impl Default for DriverConfig {
     }
 }
 
-impl DriverConfig {
+impl MultiRaftConfig {
     /// `duration` in ticks, at least one.
     pub(crate) fn ticks(&self, duration: Duration) -> usize {
         let ticks = duration.as_micros() / self.tick.as_micros().max(1);

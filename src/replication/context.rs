@@ -14,20 +14,20 @@ use super::listings::Listings;
 use super::memory::NodeMemory;
 use super::snapshot::TransferTotals;
 use super::time_slicer::TimeSlicer;
-use super::{DriverConfig, Outcome, Output, Refusal};
+use super::{MultiRaftConfig, Outcome, Output, Refusal};
 use roundtable_core::id::{KeyRule, NodeId, PartitionId, Version};
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_ring::{Division, Span};
-use roundtable_state_machine::Answer;
+use roundtable_state_machine::QueryResult;
 use roundtable_wire::raft::GroupMessage;
 
 /// The context of all groups of a node.
 #[derive(Debug)]
 pub(super) struct GroupContext {
     pub(super) me: NodeId,
-    pub(super) config: DriverConfig,
+    pub(super) config: MultiRaftConfig,
     pub(super) now: Timestamp,
     pub(super) rng: StdRng,
     /// The partitions at the depth that all shall have; `None` without a swarm.
@@ -78,7 +78,7 @@ pub(super) struct GroupContext {
 }
 
 impl GroupContext {
-    pub(super) fn new(me: NodeId, config: DriverConfig, rng: StdRng, now: Timestamp) -> Self {
+    pub(super) fn new(me: NodeId, config: MultiRaftConfig, rng: StdRng, now: Timestamp) -> Self {
         Self {
             me,
             config,
@@ -219,12 +219,12 @@ impl GroupContext {
     }
 
     /// Answers a linearizable read or a wait.
-    pub(super) fn answer(&mut self, request: u64, answer: Answer) {
+    pub(super) fn answer(&mut self, request: u64, answer: QueryResult) {
         self.outcome(request, Outcome::Answer { answer, stale: false });
     }
 
     /// Answers a stale read. Without an answer, its client asks again.
-    pub(super) fn answer_stale(&mut self, request: u64, answer: Option<Answer>) {
+    pub(super) fn answer_stale(&mut self, request: u64, answer: Option<QueryResult>) {
         match answer {
             Some(answer) => self.outcome(request, Outcome::Answer { answer, stale: true }),
             None => self.refuse(request, Refusal::Locked),
@@ -233,7 +233,7 @@ impl GroupContext {
 
     /// Tells clients that wait for a single-key lease or an element to go on.
     pub(super) fn wake(&mut self, requests: impl IntoIterator<Item = u64>) {
-        requests.into_iter().for_each(|request| self.answer(request, Answer::Turn));
+        requests.into_iter().for_each(|request| self.answer(request, QueryResult::ElementReady));
     }
 
     pub(super) fn refuse(&mut self, request: u64, refusal: Refusal) {

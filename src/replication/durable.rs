@@ -1,13 +1,13 @@
 //! What a driver stores across restarts, and what it gets back.
 //!
 //! **Contract.** The driver emits [`Output::Persist`](super::Output::Persist) batches. The store writes them in order,
-//! the writes of one partition in a batch all or none, and calls [`Driver::persisted`](super::Driver::persisted) when a
+//! the writes of one partition in a batch all or none, and calls [`MultiRaft::persisted`](super::MultiRaft::persisted) when a
 //! whole batch is on the disk. Until then the driver sends nothing that depends on it. After a restart, the driver gets
-//! the resulting [`Stored`] in [`Driver::restore`](super::Driver::restore).
+//! the resulting [`Stored`] in [`MultiRaft::restore`](super::MultiRaft::restore).
 //!
 //! A large snapshot is no part of a batch, or the writes of all other partitions would wait for it. The driver emits it
 //! as [`Output::Save`](super::Output::Save), and the store writes it in the meantime. When it is on the disk, the store
-//! calls [`Driver::saved`](super::Driver::saved), and the driver emits a [`Write::Saved`], which refers to it. Without
+//! calls [`MultiRaft::saved`](super::MultiRaft::saved), and the driver emits a [`Write::Saved`], which refers to it. Without
 //! that write, a restart forgets the snapshot.
 //!
 //! [`Stored::apply`] alone defines what a sequence of writes leaves stored: for the store that reads its files, and for

@@ -7,14 +7,14 @@
 //! linearizable reads see every write acknowledged before they began; the same inputs, timestamps and seed give the
 //! same outputs bit for bit. No message from the network, however malformed, makes the driver panic.
 //!
-//! **Method.** The caller feeds one [`Driver`] with proposals, reads, messages, links and time. Inputs only mark groups
-//! as touched; [`Driver::poll_output`] then handles each touched group once, and packs the messages of all groups to
+//! **Method.** The caller feeds one [`MultiRaft`] with proposals, reads, messages, links and time. Inputs only mark groups
+//! as touched; [`MultiRaft::poll_output`] then handles each touched group once, and packs the messages of all groups to
 //! one node into one [`Output::Frame`]. Consensus is `TiKV`'s raft-rs (Ongaro's dissertation: pre-vote 9.6, leader
 //! transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this module depends on it, and its comments call that
 //! library *Raft*.
 //!
 //! - **Leader leases** rest on `ReadIndex` rounds alone. A follower that hears from its leader supports no other node
-//!   for [`DriverConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves
+//!   for [`MultiRaftConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves
 //!   reads for four fifths of that time, counted from *before* it sent the round. Leadership transfers override vote
 //!   guards, so a leader that has started one serves no lease reads until the end of its term.
 //! - **Failover.** When the leader's link breaks, the survivors do not wait for election timeouts: the first of them
@@ -24,8 +24,8 @@
 //!   another is in force. A replica that the group removed is told so, or asks, and then deletes itself.
 //! - **Growth.** A split makes a new group of the same voters: see `driver::growth`.
 //! - **Memory.** Applied entries are removed from the log; a replica that lags too far receives a snapshot in pieces.
-//! - **Durability**, if [`DriverConfig::durable`]: the driver emits what to store as [`Output::Persist`], one batch for
-//!   all groups of a pass, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
+//! - **Durability**, if [`MultiRaftConfig::durable`]: the driver emits what to store as [`Output::Persist`], one batch for
+//!   all groups of a pass, and sends nothing that depends on it before [`MultiRaft::persisted`]. Otherwise a node that
 //!   restarts is a new node.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
@@ -39,12 +39,12 @@ mod config;
 mod context;
 mod convert;
 mod digests;
-mod driver;
 mod durable;
 mod group;
 mod listings;
 mod log;
 mod memory;
+mod multi_raft;
 #[cfg(any(test, feature = "testing"))]
 mod observed;
 mod partitions;
@@ -53,17 +53,17 @@ mod snapshot;
 mod tests;
 mod time_slicer;
 
-pub use config::DriverConfig;
-pub use driver::Driver;
+pub use config::MultiRaftConfig;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
 pub use group::{BlockedClients, ClientWrite, LeaseTable, TableFull};
 pub use memory::MemoryUse;
+pub use multi_raft::MultiRaft;
 #[cfg(any(test, feature = "testing"))]
 pub use observed::{AppliedConfig, Observed};
 pub use time_slicer::SliceConfig;
 
 use roundtable_core::id::{NodeId, PartitionId, ReplicaId, SwarmId};
-use roundtable_state_machine::{Answer, Frozen, Reply};
+use roundtable_state_machine::{Frozen, QueryResult, Reply};
 use roundtable_wire::raft::GroupMessage;
 
 /// The random number that identifies a client as a holder of key leases. The wire calls it `turn`.
@@ -75,14 +75,14 @@ const NO_HOLDER: HolderId = 0;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Store these writes in order, after all earlier batches, those of one partition all or none; call
-    /// [`Driver::persisted`] when they are on the disk. Only from a durable driver.
+    /// [`MultiRaft::persisted`] when they are on the disk. Only from a durable driver.
     Persist {
         /// Identifies the batch; increases.
         batch: u64,
         /// The writes.
         writes: Vec<Write>,
     },
-    /// Write this snapshot to the disk, without delaying any batch; call [`Driver::saved`] when it is there. Only from a
+    /// Write this snapshot to the disk, without delaying any batch; call [`MultiRaft::saved`] when it is there. Only from a
     /// durable driver.
     Save(LargeSnapshot),
     /// The snapshot with this [`LargeSnapshot::id`] is not needed any more, whether it is on the disk or not.
@@ -167,7 +167,7 @@ pub enum Outcome {
     /// The read was answered.
     Answer {
         /// The answer.
-        answer: Answer,
+        answer: QueryResult,
         /// Whether the answer may be outdated, as the caller allowed.
         stale: bool,
     },

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_state_machine::{Answer, Listing};
+use roundtable_state_machine::{Listing, QueryResult};
 
 /// The most listings on a node.
 const MAX_LISTINGS: usize = 64;
@@ -40,13 +40,13 @@ impl Listings {
     }
 
     /// The next page of a listing. Drops the listing after its last one.
-    pub(super) fn page(&mut self, number: u64, prefix: &[u8], after: &[u8], now: Timestamp) -> Answer {
-        let Some(mut open) = self.0.remove(&number) else { return Answer::NoListing };
+    pub(super) fn page(&mut self, number: u64, prefix: &[u8], after: &[u8], now: Timestamp) -> QueryResult {
+        let Some(mut open) = self.0.remove(&number) else { return QueryResult::NoListing };
         let (names, more) = open.listing.page(prefix, after);
         if more {
             self.0.insert(number, OpenListing { until: now + LISTING_TTL, ..open });
         }
-        Answer::Names { names, listing: more.then_some(number) }
+        QueryResult::Names { names, listing: more.then_some(number) }
     }
 
     /// Drops idle listings.
@@ -84,9 +84,9 @@ mod tests {
         assert!(listings.keep(1, listing(), usize::MAX, NOW));
         assert!(listings.keep(2, listing(), usize::MAX, NOW + LISTING_TTL / 2));
         listings.expire(NOW + LISTING_TTL);
-        assert_eq!(listings.page(1, &[], &[], NOW), Answer::NoListing);
-        let last = Answer::Names { names: vec![b"key".to_vec().into()], listing: None };
+        assert_eq!(listings.page(1, &[], &[], NOW), QueryResult::NoListing);
+        let last = QueryResult::Names { names: vec![b"key".to_vec().into()], listing: None };
         assert_eq!(listings.page(2, &[], &[], NOW), last);
-        assert_eq!(listings.page(2, &[], &[], NOW), Answer::NoListing);
+        assert_eq!(listings.page(2, &[], &[], NOW), QueryResult::NoListing);
     }
 }

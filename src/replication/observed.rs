@@ -1,7 +1,7 @@
 //! What the simulator learns of the groups, to check them.
 
 use roundtable_core::id::{PartitionId, Version};
-use roundtable_state_machine::{Answer, Operation, Query, StateMachine, Target};
+use roundtable_state_machine::{Operation, Query, QueryResult, StateMachine, Target};
 
 /// What the groups of a node applied, for the checks of a simulator.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl Observed {
     /// Records those keys of [`Self::releasing`] that the operation has written.
     pub(super) fn released(&mut self, machine: &StateMachine, keys: Vec<(Vec<u8>, Option<Version>)>) {
         for (key, before) in keys {
-            if let Answer::Entry(Some(entry)) = machine.query(&Query::Get { key: key.clone() })
+            if let QueryResult::Entry(Some(entry)) = machine.query(&Query::Get { key: key.clone() })
                 && before != Some(entry.version)
             {
                 self.committed.push((key, entry.value));

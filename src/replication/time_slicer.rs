@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::{Outcome, Refusal};
 use roundtable_core::id::PartitionId;
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, SLICE_US};
+use roundtable_state_machine::{QueryResult, SLICE_US};
 
 /// The shortest time from one slice to the next.
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -65,7 +65,7 @@ pub(super) struct TimeSlicer {
     /// The groups that wait, each with the microseconds that it needs.
     queue: VecDeque<(PartitionId, usize)>,
     /// Each with its request id.
-    queries: Vec<(u64, Background<Answer>)>,
+    queries: Vec<(u64, Background<QueryResult>)>,
     /// `None`: nothing is used, and nothing waits.
     next_slice: Option<Timestamp>,
 }
@@ -120,7 +120,7 @@ impl TimeSlicer {
     pub(super) fn spawn_query(
         &mut self,
         request: u64,
-        answer: impl FnOnce() -> Answer + Send + 'static,
+        answer: impl FnOnce() -> QueryResult + Send + 'static,
         now: Timestamp,
     ) -> Result<(), Refusal> {
         if self.queries.len() >= MAX_QUERIES {
@@ -133,7 +133,7 @@ impl TimeSlicer {
 
     /// Takes the outcomes of the queries that have ended, or of `all`.
     pub(super) fn outcomes(&mut self, all: bool) -> Vec<(u64, Outcome)> {
-        let outcome = |(request, query): (u64, Background<Answer>)| match query.result() {
+        let outcome = |(request, query): (u64, Background<QueryResult>)| match query.result() {
             Some(answer) => (request, Outcome::Answer { answer, stale: false }),
             None => (request, Outcome::Refused(Refusal::NoReplica)),
         };

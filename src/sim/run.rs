@@ -35,7 +35,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::UNUSED_AFTER;
 use roundtable_ring::ReplicaCount;
-use roundtable_state_machine::{Answer, Operation, Query, Reply};
+use roundtable_state_machine::{Operation, Query, QueryResult, Reply};
 
 /// The most time until the swarm is created and every replica is where it belongs.
 const CREATED: Duration = Duration::from_secs(30);
@@ -706,13 +706,15 @@ impl Simulation {
         let Some((partition, writes)) = prober.by_call.remove(&call) else { return };
         match done {
             Done::Reply(Reply::Written { .. }) => self.probe(partition, false),
-            Done::Answer(Answer::Entry(Some(_))) => {
+            Done::Answer(QueryResult::Entry(Some(_))) => {
                 let now = self.world.now;
                 prober.available.serves(partition, now);
             }
             // Its key has moved since it was written.
-            Done::Answer(Answer::Entry(None)) if !self.world.split.is_empty() => self.probe(partition, true),
-            Done::Answer(Answer::Page { entries, more }) => {
+            Done::Answer(QueryResult::Entry(None)) if !self.world.split.is_empty() => {
+                self.probe(partition, true)
+            }
+            Done::Answer(QueryResult::Page { entries, more }) => {
                 let last = entries.last().map_or_default(|(key, _)| key.to_vec());
                 prober.found.extend(entries.into_iter().map(|(key, _)| key.to_vec()));
                 if more {

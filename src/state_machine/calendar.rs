@@ -57,12 +57,14 @@ impl StateMachine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Answer, Claim, Command, LockMode, Operation, Query};
+    use crate::{Claim, Command, LockMode, Operation, Query, QueryResult};
     use roundtable_core::id::SessionId;
     use roundtable_core::level::Level;
 
     fn left(state: &StateMachine, key: &[u8]) -> Option<u64> {
-        let Answer::Entry(entry) = state.query(&Query::Get { key: key.to_vec() }) else { panic!("no entry") };
+        let QueryResult::Entry(entry) = state.query(&Query::Get { key: key.to_vec() }) else {
+            panic!("no entry")
+        };
         entry?.ttl_ms
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::{LimitError, MAX_KEY_BYTES, at_most};
 use super::kv::KeySlot;
-use super::{Answer, Database, Entry, Key, KeyBytes, PartitionTime, Position, StateMachine};
+use super::{Database, Entry, Key, KeyBytes, PartitionTime, Position, QueryResult, StateMachine};
 
 /// The most keys in the record of changes of one partition.
 pub const MAX_RECORDED_KEYS: usize = 4096;
@@ -88,7 +88,7 @@ pub enum Activity {
     Quiet,
 }
 
-/// The fields of [`Answer::Changed`].
+/// The fields of [`QueryResult::Changed`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangesPage {
     /// Where the next request continues.
@@ -119,8 +119,8 @@ impl StateMachine {
         if !key.is_plain() {
             return Some(entry);
         }
-        match self.with_leases(&key.name, Answer::Entry(Some(entry)), now) {
-            Answer::Entry(entry) => entry,
+        match self.with_leases(&key.name, QueryResult::Entry(Some(entry)), now) {
+            QueryResult::Entry(entry) => entry,
             _ => unreachable!("the kind of an answer stays"),
         }
     }

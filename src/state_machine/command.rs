@@ -453,7 +453,7 @@ pub enum Operation {
     /// [`Acquire`](Self::Acquire), but a waiter's queue position has a lease of its own. A waiter that is granted the
     /// lock gets the full lease only with its next renewal or repeat. A repeat never shortens a lease or a wait. Also
     /// answered by [`Reply::Conflict`], if the claim has asked for another mode.
-    Contend {
+    AcquireQueued {
         /// The lock.
         #[serde(with = "roundtable_core::codec::bytes")]
         name: Vec<u8>,
@@ -541,7 +541,7 @@ impl Operation {
             Self::Acquire { mode, lease_ms, note, .. } => {
                 (0, mode.check().and_then(|()| check_lease(*lease_ms)).and_then(|()| check_note(note)))
             }
-            Self::Contend { mode, lease_ms, place_ms, note, .. } => {
+            Self::AcquireQueued { mode, lease_ms, place_ms, note, .. } => {
                 let leases = check_lease(*lease_ms).and(check_lease((*place_ms).into()));
                 (0, mode.check().and(leases).and(check_note(note)))
             }

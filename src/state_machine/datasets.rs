@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Cut;
 use super::command::Reply;
-use super::query::{Answer, KeyBytes};
+use super::query::{KeyBytes, QueryResult};
 use roundtable_core::dataset::{BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::{DatasetId, Version};
 use roundtable_core::invariant::{Checked, ensure};
@@ -136,7 +136,7 @@ impl Datasets {
         })
     }
 
-    pub(super) fn page(&self, after: &[u8], limit: u32) -> Answer {
+    pub(super) fn page(&self, after: &[u8], limit: u32) -> QueryResult {
         let start = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
         let mut rest = self.sealed.range::<[u8], _>((start, Bound::Unbounded)).peekable();
         let mut datasets = Vec::new();
@@ -147,7 +147,7 @@ impl Datasets {
             let summary = manifest.summary();
             datasets.push((KeyBytes::from(name.clone()), SealedDataset { version, summary, blocks: None }));
         }
-        Answer::Datasets { datasets, more: rest.peek().is_some() }
+        QueryResult::Datasets { datasets, more: rest.peek().is_some() }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, Version, &Manifest)> {
@@ -190,7 +190,7 @@ mod tests {
 
         fn ids(&self, after: &str, limit: u32) -> (Vec<u128>, bool) {
             match self.0.query(&Query::Datasets { after: after.into(), limit }) {
-                Answer::Datasets { datasets, more } => {
+                QueryResult::Datasets { datasets, more } => {
                     (datasets.into_iter().map(|(_, dataset)| dataset.summary.id.0).collect(), more)
                 }
                 other => panic!("{other:?}"),
@@ -237,7 +237,7 @@ mod tests {
         // A second attempt without its session number.
         assert_eq!(partition.seal("a", 1, 3), Reply::DatasetSealed { version: Version(1) });
         assert_eq!(partition.seal("a", 2, 1), Reply::DatasetExists { id: DatasetId(1) });
-        let Answer::Dataset(Some(found)) =
+        let QueryResult::Dataset(Some(found)) =
             partition.0.query(&Query::Dataset { name: b"a".to_vec(), with_blocks: true })
         else {
             panic!("it is there")

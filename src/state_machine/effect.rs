@@ -126,7 +126,9 @@ impl Operation {
             | Self::Renew { name, .. }
             | Self::Release { name, .. }
             | Self::SetNote { name, .. } => first(Client, Target::Lock(name)),
-            Self::Contend { name, .. } => Effect { level: Level::FIVE, ..first(Client, Target::Lock(name)) },
+            Self::AcquireQueued { name, .. } => {
+                Effect { level: Level::FIVE, ..first(Client, Target::Lock(name)) }
+            }
             Self::SealDataset { name, manifest } => Effect {
                 level: manifest.format.level(),
                 ..first(Client, Target::Dataset { name, adds: true })

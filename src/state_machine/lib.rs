@@ -95,8 +95,8 @@ pub use memory::MemoryParts;
 pub use older::Translator;
 pub use query::BYTES_PER_KEY;
 pub use query::{
-    Answer, DatabaseSize, Entry, KeyBytes, KeyHead, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
-    MAX_TRIED, PageSize, Position, Query, Stamp, Want, Watch,
+    DatabaseSize, Entry, KeyBytes, KeyHead, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
+    MAX_TRIED, PageSize, Position, Query, QueryResult, Stamp, Want, Watch,
 };
 pub use registrations::RegisterIf;
 pub use session::{
@@ -410,7 +410,7 @@ impl StateMachine {
                 let request = LockRequest { name, claim, mode, lease_ms, note };
                 self.locks_mut().acquire(request, wait, version, now)
             }
-            Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note } => {
+            Operation::AcquireQueued { name, claim, mode, lease_ms, place_ms, wait_ms, note } => {
                 let request = LockRequest { name, claim, mode, lease_ms, note };
                 self.locks_mut().contend(request, QueueLease::new(place_ms, wait_ms, now), version, now)
             }
@@ -585,7 +585,7 @@ impl StateMachine {
     }
 
     /// Answers a query from the current state.
-    pub fn query(&self, query: &Query) -> Answer {
+    pub fn query(&self, query: &Query) -> QueryResult {
         self.query_at(query, self.time)
     }
 
@@ -598,18 +598,18 @@ impl StateMachine {
     }
 
     /// Answers a query with the times to live that keys have left at `now`, which may be later than the last command.
-    pub fn query_at(&self, query: &Query, now: PartitionTime) -> Answer {
+    pub fn query_at(&self, query: &Query, now: PartitionTime) -> QueryResult {
         let plain = &self.keys[Database::FIRST];
         match query {
             Query::Get { key } => {
-                self.with_leases(key, Answer::Entry(plain.entry(key, self.calendar.for_keys(now))), now)
+                self.with_leases(key, QueryResult::Entry(plain.entry(key, self.calendar.for_keys(now))), now)
             }
             Query::GetIn { key } | Query::GetCached { key, .. } => {
                 let entry = self.keys[key.database].brief_entry(&key.name, self.calendar.for_keys(now));
-                let answer = Answer::Entry(entry);
+                let answer = QueryResult::Entry(entry);
                 if key.is_plain() { self.with_leases(&key.name, answer, now) } else { answer }
             }
-            Query::Head { key } => Answer::Head(self.keys.get(key).map(|slot| {
+            Query::Head { key } => QueryResult::Head(self.keys.get(key).map(|slot| {
                 let lease_ms = key.is_plain().then(|| self.lease_left_ms(&key.name, now)).flatten();
                 let ttl_ms = lease_ms.or(slot.ttl_ms(self.calendar.for_keys(now)));
                 KeyHead { kind: slot.kind, length: slot.value.len() as u64, ttl_ms }
@@ -620,14 +620,14 @@ impl StateMachine {
                 let found = free.filter_map(|(number, key)| {
                     room = room.checked_sub(self.keys.get(key).map_or(0, |slot| slot.value.len()))?;
                     match self.query_at(&Query::GetIn { key: key.clone() }, now) {
-                        Answer::Entry(entry) => Some((number, entry)),
+                        QueryResult::Entry(entry) => Some((number, entry)),
                         _ => None,
                     }
                 });
-                Answer::Entries(found.collect())
+                QueryResult::Entries(found.collect())
             }
             Query::Try { key, version, before, each } => {
-                Answer::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
+                QueryResult::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
             }
             Query::Scan { prefix, after, .. } | Query::List { prefix, after, .. } => {
                 self.page(query, KeyRange { prefix, after, until: None }, now)
@@ -642,14 +642,14 @@ impl StateMachine {
             // Only a leader keeps a listing from one page to the next.
             Query::Names { database, prefix, after, listing } => {
                 let (names, more) = self.listing(*database, prefix, now).page(prefix, after);
-                Answer::Names { names, listing: more.then(|| listing.unwrap_or_default()) }
+                QueryResult::Names { names, listing: more.then(|| listing.unwrap_or_default()) }
             }
             Query::Sizes => {
                 let size = |keys: &KeyMap| DatabaseSize {
                     keys: keys.len() as u64,
                     expiring: keys.expiring() as u64,
                 };
-                Answer::Sizes {
+                QueryResult::Sizes {
                     level: self.level,
                     sizes: self.keys.each().map(|(_, keys)| size(keys)).collect(),
                 }
@@ -657,20 +657,24 @@ impl StateMachine {
             Query::Stamps { keys } => {
                 let now = self.calendar.for_keys(now);
                 let stamps = keys.iter().map(|key| self.keys[key.database].stamp(&key.name, now));
-                Answer::Stamps { term: 0, stamps: stamps.collect() }
+                QueryResult::Stamps { term: 0, stamps: stamps.collect() }
             }
-            Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
+            Query::Lock { name } => QueryResult::Lock(self.locks.view(name, self.time)),
             Query::Claim(retired) => match *retired {},
             Query::Locks { after, limit } => self.locks.page(after, *limit, self.time),
-            Query::Dataset { name, with_blocks } => Answer::Dataset(self.datasets.get(name, *with_blocks)),
+            Query::Dataset { name, with_blocks } => {
+                QueryResult::Dataset(self.datasets.get(name, *with_blocks))
+            }
             Query::Datasets { after, limit } => self.datasets.page(after, *limit),
-            Query::HomeClock => Answer::HomeClock(HomeClock { time: now, generation: self.generation }),
-            Query::LockDelay => Answer::LockDelay { left_ms: self.lock_delay_ms(now) },
+            Query::HomeClock => QueryResult::HomeClock(HomeClock { time: now, generation: self.generation }),
+            Query::LockDelay => QueryResult::LockDelay { left_ms: self.lock_delay_ms(now) },
             // Only the leader answers it, from its log.
-            Query::Log { .. } => Answer::Log(None),
+            Query::Log { .. } => QueryResult::Log(None),
             // Only the leader has a record of changes.
-            Query::Changed(_) => Answer::Changed(ChangesPage::unknown(Position { term: 0, index: 0 }).into()),
-            Query::Contents => Answer::Contents {
+            Query::Changed(_) => {
+                QueryResult::Changed(ChangesPage::unknown(Position { term: 0, index: 0 }).into())
+            }
+            Query::Contents => QueryResult::Contents {
                 empty: self.accepts_backup(),
                 import: self.import,
                 keys: plain.len() as u64,
@@ -679,18 +683,18 @@ impl StateMachine {
     }
 
     /// Answers [`Query::Scan`] or [`Query::List`] with the keys of a range.
-    fn page(&self, query: &Query, range: KeyRange<'_>, now: PartitionTime) -> Answer {
+    fn page(&self, query: &Query, range: KeyRange<'_>, now: PartitionTime) -> QueryResult {
         let read = |size, with_values| {
             self.keys[Database::FIRST].page(range, size, with_values, self.calendar.for_keys(now))
         };
         let page = match *query {
             Query::Scan { limit, .. } => {
                 let (entries, next) = read(PageSize { entries: limit, bytes: u32::MAX }, true);
-                Answer::Page { entries, more: next.is_some() }
+                QueryResult::Page { entries, more: next.is_some() }
             }
             Query::List { size, with_values, .. } => {
                 let (entries, next) = read(size, with_values);
-                Answer::Listed { entries, next }
+                QueryResult::Listed { entries, next }
             }
             _ => unreachable!("no other query has a range"),
         };
@@ -698,7 +702,7 @@ impl StateMachine {
     }
 
     /// The answer to a watch, if its condition holds.
-    pub fn look(&self, watch: &Watch) -> Option<Answer> {
+    pub fn look(&self, watch: &Watch) -> Option<QueryResult> {
         match watch {
             Watch::Key { key, seen }
                 if self.version(key) != *seen && !self.key_locks.refuses_read(&key[..].into()) =>
@@ -706,10 +710,10 @@ impl StateMachine {
                 Some(self.query(&Query::Get { key: key.clone() }))
             }
             Watch::Claim { name, claim } if !self.locks.is_waiting(name, *claim) => {
-                Some(Answer::Claim(self.locks.claim_state(name, *claim)))
+                Some(QueryResult::Claim(self.locks.claim_state(name, *claim)))
             }
             Watch::Lock { name, seen } if self.locks.changed(name) != *seen => {
-                Some(Answer::Lock(self.locks.view(name, self.time)))
+                Some(QueryResult::Lock(self.locks.view(name, self.time)))
             }
             // Unchanged, or known only to the leader.
             Watch::Key { .. }

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Cut;
 use super::command::{LimitError, PartitionTime, Reply, at_most};
-use super::query::{Answer, KeyBytes};
+use super::query::{KeyBytes, QueryResult};
 use roundtable_core::id::{FencingToken, SessionId, Version};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
@@ -693,7 +693,7 @@ impl LockTable {
     }
 
     /// One page of the locks after the name `after`, in the order of their names.
-    pub(super) fn page(&self, after: &[u8], limit: u32, now: PartitionTime) -> Answer {
+    pub(super) fn page(&self, after: &[u8], limit: u32, now: PartitionTime) -> QueryResult {
         let start = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
         let mut rest = self.by_name.range::<[u8], _>((start, Bound::Unbounded)).peekable();
         let mut locks = Vec::new();
@@ -705,7 +705,7 @@ impl LockTable {
             claims += lock.holders.len() + lock.waiters.len();
             locks.push((KeyBytes::from(name.clone()), self.view_of(lock, now)));
         }
-        Answer::Locks { locks, more: rest.peek().is_some() }
+        QueryResult::Locks { locks, more: rest.peek().is_some() }
     }
 
     /// Returns the locks of the upper half, with their queues and leases.

@@ -37,13 +37,13 @@ pub const MAX_TRIED: usize = 1024;
 /// A query to one partition. Keys are those of the first database, unless it names another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// One key. Answered by [`Answer::Entry`].
+    /// One key. Answered by [`QueryResult::Entry`].
     Get {
         /// The key.
         #[serde(with = "roundtable_core::codec::bytes")]
         key: Vec<u8>,
     },
-    /// The partition's keys with a prefix, in the order of their bytes. Answered by [`Answer::Page`].
+    /// The partition's keys with a prefix, in the order of their bytes. Answered by [`QueryResult::Page`].
     Scan {
         /// The common prefix of the keys.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -54,7 +54,7 @@ pub enum Query {
         /// Maximum number of entries; bounded by [`MAX_SCAN_ENTRIES`].
         limit: u32,
     },
-    /// The holders and waiters of a lock. Answered by [`Answer::Lock`].
+    /// The holders and waiters of a lock. Answered by [`QueryResult::Lock`].
     Lock {
         /// The lock.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -62,7 +62,7 @@ pub enum Query {
     },
     /// A placeholder.
     Claim(Retired),
-    /// The partition's held locks, in the order of the bytes of their names. Answered by [`Answer::Locks`].
+    /// The partition's held locks, in the order of the bytes of their names. Answered by [`QueryResult::Locks`].
     Locks {
         /// Start after this lock; empty: at the first.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -70,9 +70,9 @@ pub enum Query {
         /// Maximum number of locks; bounded by [`MAX_LISTED`](super::MAX_LISTED).
         limit: u32,
     },
-    /// Whether the partition holds anything, and the progress of a restore. Answered by [`Answer::Contents`].
+    /// Whether the partition holds anything, and the progress of a restore. Answered by [`QueryResult::Contents`].
     Contents,
-    /// A sealed dataset. Answered by [`Answer::Dataset`].
+    /// A sealed dataset. Answered by [`QueryResult::Dataset`].
     Dataset {
         /// Its name.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -80,7 +80,7 @@ pub enum Query {
         /// Whether to return its blocks too.
         with_blocks: bool,
     },
-    /// The partition's datasets, in the order of the bytes of their names. Answered by [`Answer::Datasets`].
+    /// The partition's datasets, in the order of the bytes of their names. Answered by [`QueryResult::Datasets`].
     Datasets {
         /// Start after this name; empty: at the first.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -88,10 +88,10 @@ pub enum Query {
         /// Maximum number of datasets; bounded by [`MAX_LISTED_DATASETS`](super::MAX_LISTED_DATASETS).
         limit: u32,
     },
-    /// What a client needs to begin a transaction whose home this is. Answered by [`Answer::HomeClock`].
+    /// What a client needs to begin a transaction whose home this is. Answered by [`QueryResult::HomeClock`].
     HomeClock,
     /// The partition's keys without their values, in the order of their checksums (CRC-32C). So 32 bits say where a
-    /// page begins, whatever was written or deleted in between. Answered by [`Answer::Keys`].
+    /// page begins, whatever was written or deleted in between. Answered by [`QueryResult::Keys`].
     Keys {
         /// Start with this checksum.
         from: u32,
@@ -101,7 +101,7 @@ pub enum Query {
         /// Only keys with this kind of value; `None`: all.
         kind: Option<logged::Kind>,
     },
-    /// The commands that the partition has applied, for a backup. Answered by [`Answer::Log`].
+    /// The commands that the partition has applied, for a backup. Answered by [`QueryResult::Log`].
     Log {
         /// Identifies the backup: a random number.
         reader: u64,
@@ -110,7 +110,7 @@ pub enum Query {
         /// Whether the reader will ask again: the leader then keeps the commands after that index for a while.
         keep: bool,
     },
-    /// What tells whether keys have changed, also absent ones. Answered by [`Answer::Stamps`].
+    /// What tells whether keys have changed, also absent ones. Answered by [`QueryResult::Stamps`].
     Stamps {
         /// At most [`MAX_SCAN_ENTRIES`].
         #[serde(deserialize_with = "roundtable_core::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
@@ -133,7 +133,7 @@ pub enum Query {
         kind: Option<logged::Kind>,
     },
     /// The names of the keys with a prefix, in order. All pages of a listing show one moment. Answered by
-    /// [`Answer::Names`] or [`Answer::NoListing`].
+    /// [`QueryResult::Names`] or [`QueryResult::NoListing`].
     Names {
         /// The database.
         database: Database,
@@ -146,9 +146,9 @@ pub enum Query {
         /// From the page before; `None`: begin a listing.
         listing: Option<u64>,
     },
-    /// How many keys each database has. Answered by [`Answer::Sizes`].
+    /// How many keys each database has. Answered by [`QueryResult::Sizes`].
     Sizes,
-    /// The results that actions would have on a collection. Nothing changes. Answered by [`Answer::Tried`].
+    /// The results that actions would have on a collection. Nothing changes. Answered by [`QueryResult::Tried`].
     Try {
         /// Its key.
         key: Key,
@@ -161,13 +161,13 @@ pub enum Query {
         each: Vec<Edits>,
     },
     /// [`GetIn`](Self::GetIn) for many keys, but leaves out those that a transaction is changing, or that would make the
-    /// answer too long. Answered by [`Answer::Entries`].
+    /// answer too long. Answered by [`QueryResult::Entries`].
     GetMany {
         /// At most [`MAX_SCAN_ENTRIES`].
         #[serde(deserialize_with = "roundtable_core::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
         keys: Vec<Key>,
     },
-    /// [`GetIn`](Self::GetIn) for a cache. Answered by [`Answer::Granted`] if that may keep the key.
+    /// [`GetIn`](Self::GetIn) for a cache. Answered by [`QueryResult::Granted`] if that may keep the key.
     GetCached {
         /// The key.
         key: Key,
@@ -176,7 +176,7 @@ pub enum Query {
         /// A number that grows whenever the cache asks for the key anew.
         read: u64,
     },
-    /// [`Scan`](Self::Scan) for a page of at most this size. Answered by [`Answer::Listed`].
+    /// [`Scan`](Self::Scan) for a page of at most this size. Answered by [`QueryResult::Listed`].
     List {
         /// The common prefix of the keys.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -203,11 +203,11 @@ pub enum Query {
         /// Only keys with this kind of value; `None`: all.
         kind: Option<logged::Kind>,
     },
-    /// For how long no lock is granted. Answered by [`Answer::LockDelay`].
+    /// For how long no lock is granted. Answered by [`QueryResult::LockDelay`].
     LockDelay,
-    /// The keys that have changed, for a listing of one moment. Answered by [`Answer::Changed`].
+    /// The keys that have changed, for a listing of one moment. Answered by [`QueryResult::Changed`].
     Changed(Box<ChangesQuery>),
-    /// One key without its value. Answered by [`Answer::Head`].
+    /// One key without its value. Answered by [`QueryResult::Head`].
     Head {
         /// The key.
         key: Key,
@@ -319,7 +319,7 @@ impl Query {
 
 /// The answer to a [`Query`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum QueryResult {
     /// To [`Query::Get`]: the entry, or `None` if the key is absent.
     Entry(Option<Entry>),
     /// To [`Query::Scan`].
@@ -390,7 +390,7 @@ pub enum Answer {
         events: Vec<(Key, KeyEvent)>,
     },
     /// To [`Watch::Elements`].
-    Turn,
+    ElementReady,
     /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
     Log(Option<LogPage>),
     /// To [`Query::Stamps`]. If two such answers are equal, no key has changed between them.
@@ -456,7 +456,7 @@ pub enum Answer {
     Head(Option<KeyHead>),
 }
 
-impl Answer {
+impl QueryResult {
     /// The level that a client needs to decode the answer to a query of the floor.
     pub fn level(&self) -> Level {
         let with = |level: Level, dataset: &SealedDataset| level.max(dataset.summary.format.level());
@@ -500,7 +500,7 @@ pub enum Stamp {
 /// A change to wait for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Watch {
-    /// The key's version differs from `seen`. Answered by [`Answer::Entry`].
+    /// The key's version differs from `seen`. Answered by [`QueryResult::Entry`].
     Key {
         /// The key.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -508,7 +508,7 @@ pub enum Watch {
         /// The version that the caller knows; `None`: absent.
         seen: Option<Version>,
     },
-    /// A claim no longer waits: it holds the lock, or is gone. Answered by [`Answer::Claim`].
+    /// A claim no longer waits: it holds the lock, or is gone. Answered by [`QueryResult::Claim`].
     Claim {
         /// The lock.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -516,7 +516,7 @@ pub enum Watch {
         /// The claim.
         claim: Claim,
     },
-    /// A lock's holders or their notes have changed. Answered by [`Answer::Lock`].
+    /// A lock's holders or their notes have changed. Answered by [`QueryResult::Lock`].
     Lock {
         /// The lock.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -524,7 +524,7 @@ pub enum Watch {
         /// The [`LockView::version`] that the caller knows; `None`: the lock is free.
         seen: Option<Version>,
     },
-    /// Keys of the partition with a prefix have changed. Answered by [`Answer::Changes`].
+    /// Keys of the partition with a prefix have changed. Answered by [`QueryResult::Changes`].
     Prefix {
         /// The common prefix of the keys.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -536,12 +536,12 @@ pub enum Watch {
     Events(Retired),
     /// A placeholder.
     Turn(Retired),
-    /// Something has happened to any key of any database. Answered by [`Answer::Events`].
+    /// Something has happened to any key of any database. Answered by [`QueryResult::Events`].
     AllEvents {
         /// The position up to which the caller knows all events; `None`: it begins.
         after: Option<Position>,
     },
-    /// A key has an element for the caller, or another kind of value. Answered by [`Answer::Turn`].
+    /// A key has an element for the caller, or another kind of value. Answered by [`QueryResult::ElementReady`].
     Elements {
         /// The key.
         key: Key,
@@ -551,9 +551,9 @@ pub enum Watch {
         /// lowest goes first.
         place: (u64, u32),
     },
-    /// The caller has this key lease. Answered by [`Answer::Lease`].
+    /// The caller has this key lease. Answered by [`QueryResult::Lease`].
     Lease(LeaseRequest),
-    /// Ends the caller's key lease in the partition, if it has one. Answered by [`Answer::Lease`].
+    /// Ends the caller's key lease in the partition, if it has one. Answered by [`QueryResult::Lease`].
     EndLease {
         /// The holder that asked for the key lease.
         holder: u32,

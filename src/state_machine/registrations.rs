@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::kv::KeySlot;
-use super::{Answer, Claim, Cut, Entry, Key, MAX_CLAIMS, PartitionTime, Reply, StateMachine};
+use super::{Claim, Cut, Entry, Key, MAX_CLAIMS, PartitionTime, QueryResult, Reply, StateMachine};
 use roundtable_core::id::{FencingToken, SessionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
@@ -193,15 +193,20 @@ impl StateMachine {
     }
 
     /// Gives each registered key in an answer the rest of its lease as its time to live, so that no copy of it lives for
-    /// ever. `asked` is the key of an [`Answer::Entry`].
-    pub(super) fn with_leases(&self, asked: &[u8], mut answer: Answer, now: PartitionTime) -> Answer {
+    /// ever. `asked` is the key of an [`QueryResult::Entry`].
+    pub(super) fn with_leases(
+        &self,
+        asked: &[u8],
+        mut answer: QueryResult,
+        now: PartitionTime,
+    ) -> QueryResult {
         let show = |name: &[u8], entry: &mut Entry| {
             entry.ttl_ms = self.lease_left_ms(name, now).or(entry.ttl_ms);
         };
         match &mut answer {
             _ if self.registered() == 0 => {}
-            Answer::Entry(Some(entry)) => show(asked, entry),
-            Answer::Page { entries, .. } | Answer::Listed { entries, .. } => {
+            QueryResult::Entry(Some(entry)) => show(asked, entry),
+            QueryResult::Page { entries, .. } | QueryResult::Listed { entries, .. } => {
                 for (name, entry) in entries {
                     show(name, entry);
                 }
@@ -241,7 +246,8 @@ mod tests {
         partition.run(Operation::SetDate { epoch_ms: 1, off_ms: 60_000 });
         partition.time = 1800;
         partition.run(Operation::Advance);
-        let Answer::Entry(Some(entry)) = partition.state.query(&Query::Get { key: b"k".to_vec() }) else {
+        let QueryResult::Entry(Some(entry)) = partition.state.query(&Query::Get { key: b"k".to_vec() })
+        else {
             panic!("the key is gone")
         };
         assert_eq!((entry.version, entry.ttl_ms), (Version(1), Some(100)));

@@ -5,7 +5,7 @@
 use super::collection::Computation;
 use super::logged::Change;
 use super::{
-    Answer, Command, Imported, Key, Operation, Part, PartitionTime, Query, StateMachine, Step, Target,
+    Command, Imported, Key, Operation, Part, PartitionTime, Query, QueryResult, StateMachine, Step, Target,
 };
 
 /// Microseconds for which a node works on large entries before it turns to its other inputs.
@@ -84,7 +84,11 @@ impl StateMachine {
     }
 
     /// The present answer to a slow query, as a function for any thread.
-    pub fn answer_later(&self, query: Query, now: PartitionTime) -> impl FnOnce() -> Answer + Send + use<> {
+    pub fn answer_later(
+        &self,
+        query: Query,
+        now: PartitionTime,
+    ) -> impl FnOnce() -> QueryResult + Send + use<> {
         let Query::Try { key, .. } = &query else { unreachable!("no other query is slow") };
         let mut copy = Self { calendar: self.calendar, ..Self::default() };
         if let Some(slot) = self.keys.get(key) {

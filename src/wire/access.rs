@@ -72,7 +72,7 @@ impl Request {
                 return renewals.iter().all(|renewal| rights.cover(Need::Write(&renewal.name)));
             }
             Request::Read { query: Query::Stamps { keys } | Query::GetMany { keys }, .. }
-            | Request::Glance { keys, .. } => {
+            | Request::ReadBatch { keys, .. } => {
                 return keys.iter().all(|key| rights.cover(Need::Read(&key.name)));
             }
             Request::Read { query, .. } => need_of_query(query),

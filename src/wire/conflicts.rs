@@ -1,6 +1,6 @@
 //! Describes conflicts with a second swarm or with the twin of a node, and says how to resolve them.
 
-use super::{Rival, RivalKind, SwarmView};
+use super::{ConflictKind, SwarmConflict, SwarmView};
 use roundtable_core::id::NodeId;
 use roundtable_core::multiaddr::ip_in;
 
@@ -11,31 +11,31 @@ const REINSTATE: &str =
     " If this node is the one to keep, stop the other process for good, and run `roundtable reinstate` here.";
 
 /// What is wrong. `name` gives the name of a node for people.
-pub fn cause(rival: &Rival, name: impl Fn(NodeId) -> String) -> String {
+pub fn cause(rival: &SwarmConflict, name: impl Fn(NodeId) -> String) -> String {
     let at = rival.host.map_or_default(|host| format!(" at {host}"));
     match rival.kind {
-        RivalKind::COPY => format!(
+        ConflictKind::COPY => format!(
             "a second swarm of this name runs{at}. It was restored from a backup of this one, and each has its own \
              keys and locks"
         ),
-        RivalKind::Swarm(swarm) => {
+        ConflictKind::Swarm(swarm) => {
             let which =
                 if rival.prevails { "this is a second swarm. The main one" } else { "a second swarm" };
             format!("{which} of this name runs{at} ({swarm}), and each has its own keys and locks")
         }
-        RivalKind::NewerSecret => format!("the swarm{at} has a newer secret, and refuses this node"),
-        RivalKind::Twin(node) => {
+        ConflictKind::NewerSecret => format!("the swarm{at} has a newer secret, and refuses this node"),
+        ConflictKind::Twin(node) => {
             format!("another process{at} has the id of {}, because a data directory was copied", name(node))
         }
     }
 }
 
 /// What to do; the step that saves data comes first. `view` is that of the node, if it has a swarm.
-pub fn cure(rival: &Rival, view: Option<&SwarmView>) -> String {
+pub fn cure(rival: &SwarmConflict, view: Option<&SwarmView>) -> String {
     const NEW_SECRET: &str = "the file of `roundtable ticket --save FILE` from there as its --secret-file";
     let restart = match rival.kind {
-        RivalKind::COPY => return cure_beside_copy(view),
-        RivalKind::NewerSecret if view.is_some_and(|view| !rival.prevails || !has_member_at(view, rival)) => {
+        ConflictKind::COPY => return cure_beside_copy(view),
+        ConflictKind::NewerSecret if view.is_some_and(|view| !rival.prevails || !has_member_at(view, rival)) => {
             let late = if rival.prevails { MAY_BE_LATE } else { "" };
             return format!(
                 "{late}No known member has refused this node. If that swarm is a restored copy, change nothing here. Only \
@@ -44,16 +44,16 @@ pub fn cure(rival: &Rival, view: Option<&SwarmView>) -> String {
             );
         }
         _ if !rival.prevails => return "`roundtable status` there says what to do.".to_owned(),
-        RivalKind::NewerSecret if view.is_none() => {
+        ConflictKind::NewerSecret if view.is_none() => {
             return format!("This node creates no second swarm. Start it again with {NEW_SECRET}.");
         }
-        RivalKind::NewerSecret => format!("this node with an empty data directory and {NEW_SECRET}"),
-        RivalKind::Swarm(_) => {
+        ConflictKind::NewerSecret => format!("this node with an empty data directory and {NEW_SECRET}"),
+        ConflictKind::Swarm(_) => {
             "this swarm's nodes together, with empty data directories (or --new) and with --join to the main one".to_owned()
         }
-        RivalKind::Twin(_) => "the copy with an empty data directory (or `up --new`)".to_owned(),
+        ConflictKind::Twin(_) => "the copy with an empty data directory (or `up --new`)".to_owned(),
     };
-    let reinstate = if matches!(rival.kind, RivalKind::Twin(_)) { REINSTATE } else { "" };
+    let reinstate = if matches!(rival.kind, ConflictKind::Twin(_)) { REINSTATE } else { "" };
     format!(
         "If keys were written here, save them with `roundtable export > FILE`. Then restart {restart}, and run \
          `roundtable import --if-absent FILE`. Without a quorum, first run `roundtable backup --stale BACKUP`, \
@@ -62,7 +62,7 @@ pub fn cure(rival: &Rival, view: Option<&SwarmView>) -> String {
 }
 
 /// Whether a member announces the host of a rival.
-fn has_member_at(view: &SwarmView, rival: &Rival) -> bool {
+fn has_member_at(view: &SwarmView, rival: &SwarmConflict) -> bool {
     let others = view.members.iter().filter(|member| member.node != view.node);
     others.flat_map(|member| &member.addresses).any(|address| ip_in(address) == rival.host)
 }
@@ -91,13 +91,13 @@ fn cure_beside_copy(view: Option<&SwarmView>) -> String {
 }
 
 /// What is wrong, and what to do.
-pub fn warning(rival: &Rival, view: Option<&SwarmView>, name: impl Fn(NodeId) -> String) -> String {
+pub fn warning(rival: &SwarmConflict, view: Option<&SwarmView>, name: impl Fn(NodeId) -> String) -> String {
     format!("{}. {}", cause(rival, name), cure(rival, view))
 }
 
 /// Why a node refuses a write or a lock.
-pub fn refusal(rival: &Rival, name: impl Fn(NodeId) -> String) -> String {
-    let reinstate = if matches!(rival.kind, RivalKind::Twin(_)) { REINSTATE } else { "" };
+pub fn refusal(rival: &SwarmConflict, name: impl Fn(NodeId) -> String) -> String {
+    let reinstate = if matches!(rival.kind, ConflictKind::Twin(_)) { REINSTATE } else { "" };
     format!(
         "{}. So this node takes no writes and grants no locks.{reinstate} To use the other one, connect to it; \
          `roundtable status` here says how to move this node there",

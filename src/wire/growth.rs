@@ -14,9 +14,9 @@ use roundtable_core::id::{DatasetId, NodeId, PartitionId, ReplicaId, SessionId, 
 use roundtable_core::member::{MAX_ADDRESSES, MemberState};
 use roundtable_ring::MAX_PARTITIONS;
 use roundtable_state_machine::{
-    Answer, ChangesPage, Claim, ClaimView, Command, Entry, Imported, Key, KeyBytes, Kind, LockMode, LockView,
+    ChangesPage, Claim, ClaimView, Command, Entry, Imported, Key, KeyBytes, Kind, LockMode, LockView,
     MAX_HOLDERS, MAX_IMPORTED, MAX_LISTED, MAX_RECORDED_KEYS, MAX_RENEWED, MAX_SCAN_ENTRIES, Operation,
-    Origin, PartitionTime, Position, Reply,
+    Origin, PartitionTime, Position, QueryResult, Reply,
 };
 
 /// The most memory for the elements of one message, in bytes, without their text and data.
@@ -79,8 +79,12 @@ fn renewals_of_many_partitions_stay_small() {
     check(MAX_RENEWED, 0_u64, |numbers| Request::Renew { swarm: SWARM, renewals: vec![renewal(numbers)] });
     check(MAX_RENEWALS, renewal(Vec::new()), |renewals| Request::Renew { swarm: SWARM, renewals });
     check(MAX_RENEWALS, Renewed::Unknown, Response::Renewals);
-    check(MAX_GLANCED, Key::default(), |keys| Request::Glance { swarm: SWARM, keys, with_values: true });
-    check(MAX_GLANCED, None, Response::Glances);
+    check(MAX_BATCH_READS, Key::default(), |keys| Request::ReadBatch {
+        swarm: SWARM,
+        keys,
+        with_values: true,
+    });
+    check(MAX_BATCH_READS, None, Response::BatchResults);
     check(MAX_RENEWED, (0_u64, None), |alive| Response::Reply(Reply::Renewed { alive }));
 }
 
@@ -96,19 +100,21 @@ fn answers_stay_small() {
     let answer = |answer| Response::Answer { answer, stale: false };
     let entry =
         (KeyBytes::new(), Entry { value: Vec::new(), kind: Kind::String, version: Version(0), ttl_ms: None });
-    check(MAX_SCAN_ENTRIES as usize, entry.clone(), |entries| answer(Answer::Page { entries, more: false }));
-    check(MAX_SCAN_ENTRIES as usize, entry, |entries| answer(Answer::Listed { entries, next: None }));
+    check(MAX_SCAN_ENTRIES as usize, entry.clone(), |entries| {
+        answer(QueryResult::Page { entries, more: false })
+    });
+    check(MAX_SCAN_ENTRIES as usize, entry, |entries| answer(QueryResult::Listed { entries, next: None }));
     check(MAX_RECORDED_KEYS, (Key::default(), None), |changes| {
-        answer(Answer::Changed(
+        answer(QueryResult::Changed(
             ChangesPage { changes, ..ChangesPage::unknown(Position { term: 0, index: 0 }) }.into(),
         ))
     });
     check(MAX_LISTED as usize, (KeyBytes::new(), lock(1)), |locks| {
-        answer(Answer::Locks { locks, more: false })
+        answer(QueryResult::Locks { locks, more: false })
     });
     let holder = lock(1).holders.remove(0);
     check(MAX_HOLDERS as usize, holder, |holders| {
-        answer(Answer::Lock(Some(LockView { holders, ..lock(0) })))
+        answer(QueryResult::Lock(Some(LockView { holders, ..lock(0) })))
     });
 }
 

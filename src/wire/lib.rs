@@ -38,7 +38,7 @@ pub use channels::{
 };
 pub use invite::{InvitationState, InvitationView, InviteRequest};
 pub use message::{
-    Checksums, Consistency, Hello, MAX_GLANCED, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS,
+    Checksums, Consistency, Hello, MAX_BATCH_READS, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS,
     Message, PROTOCOL_VERSION, Recipient, Refusal, Renewal, Renewed, Request, Response, SwarmState,
     TransactionNotice,
 };

@@ -9,7 +9,7 @@ use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
 use super::node_calls::{
-    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse, Ping, Profile,
+    MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberMetadata, NodeName, NodeRequest, NodeResponse, Ping, Profile,
 };
 use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
@@ -20,7 +20,8 @@ use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::level::{Level, UNFINISHED};
 use roundtable_ring::{Host, MAX_PARTITIONS, PlacementPolicy};
 use roundtable_state_machine::{
-    Answer, CacheRenewal, Decision, Key, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
+    CacheRenewal, Decision, Key, MAX_RENEWED, Operation, Origin, Query, QueryResult, Reply, TransactionId,
+    Watch,
 };
 
 /// The protocol version of this build. Peers of this version agree on a [`Level`].
@@ -32,8 +33,8 @@ pub const MAX_WAIT_MS: u32 = 30_000;
 /// a message.
 pub const MAX_RENEWALS: usize = 128;
 
-/// Maximum number of keys in a [`Request::Glance`].
-pub const MAX_GLANCED: usize = 256;
+/// Maximum number of keys in a [`Request::ReadBatch`].
+pub const MAX_BATCH_READS: usize = 256;
 
 /// Maximum number of notices in a [`Message::Transactions`].
 pub const MAX_NOTICES: usize = 1024;
@@ -154,12 +155,12 @@ pub enum Request {
         /// Forwarded by a node that is not the leader. Must not be forwarded again.
         forwarded: bool,
     },
-    /// Read keys of several partitions that the node leads. Each read is linearizable. Answered by [`Response::Glances`].
-    Glance {
+    /// Read keys of several partitions that the node leads. Each read is linearizable. Answered by [`Response::BatchResults`].
+    ReadBatch {
         /// The client's swarm.
         swarm: SwarmId,
-        /// At most [`MAX_GLANCED`].
-        #[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")]
+        /// At most [`MAX_BATCH_READS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_BATCH_READS>")]
         keys: Vec<Key>,
         /// Whether to answer as to [`Query::GetIn`], or else as to [`Query::Stamps`].
         with_values: bool,
@@ -175,7 +176,7 @@ pub enum Request {
         #[serde(with = "roundtable_core::codec::bytes")]
         request: Vec<u8>,
     },
-    /// Renew cache leases. Answered by [`Answer::CacheRenewed`].
+    /// Renew cache leases. Answered by [`QueryResult::CacheRenewed`].
     RenewCache {
         /// The node that has granted them.
         node: NodeId,
@@ -221,7 +222,7 @@ impl Request {
             // The receiving node forwards each renewal by itself.
             Self::Renew { .. }
             | Self::Export(_)
-            | Self::Glance { .. }
+            | Self::ReadBatch { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
             | Self::Work { .. }
@@ -255,7 +256,7 @@ impl Request {
             Self::Read { query: Query::Try { each, .. }, .. } => size_of_val(each.as_slice()),
             Self::RenewCache { renewal, .. } => renewal.held_bytes(),
             Self::Wait { watch: Watch::Lease(lease), .. } => size_of_val(lease.keys()),
-            Self::Read { query: Query::GetMany { keys }, .. } | Self::Glance { keys, .. } => {
+            Self::Read { query: Query::GetMany { keys }, .. } | Self::ReadBatch { keys, .. } => {
                 size_of_val(keys.as_slice())
             }
             Self::Read { .. }
@@ -290,7 +291,7 @@ impl Request {
             | Self::Piece { forwarded, .. } => !std::mem::replace(forwarded, true),
             Self::Renew { .. }
             | Self::Export(_)
-            | Self::Glance { .. }
+            | Self::ReadBatch { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
             | Self::Work { .. }
@@ -356,7 +357,7 @@ pub enum Response {
     /// The result of a read.
     Answer {
         /// The answer.
-        answer: Answer,
+        answer: QueryResult,
         /// Whether the result may be old, because the request was for a stale read.
         stale: bool,
     },
@@ -390,8 +391,8 @@ pub enum Response {
     Invitation(InvitationView),
     /// The response to a [`Request::Access`].
     Access(AccessResponse),
-    /// For each key of a [`Request::Glance`]. `None`: the node cannot tell at once, or the response is long enough.
-    Glances(#[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")] Vec<Option<Answer>>),
+    /// For each key of a [`Request::ReadBatch`]. `None`: the node cannot tell at once, or the response is long enough.
+    BatchResults(#[serde(deserialize_with = "at_most::<_, _, MAX_BATCH_READS>")] Vec<Option<QueryResult>>),
     /// The response to a [`Request::Shards`].
     Shards(ShardResponse),
 }
@@ -534,11 +535,11 @@ pub enum Message {
         forwarded: bool,
     },
     /// What the sender tells about itself: on each new link, after a change, and with every hello.
-    Facts {
+    Metadata {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
         /// The facts.
-        facts: Facts,
+        metadata: MemberMetadata,
     },
     /// Where members run, and their names, as far as the sender knows.
     Hosts {
@@ -593,7 +594,7 @@ pub enum Message {
         /// Where one of that swarm's members runs.
         host: Option<std::net::IpAddr>,
     },
-    /// What operators have decided about placement, if anything. It precedes each [`Message::Facts`].
+    /// What operators have decided about placement, if anything. It precedes each [`Message::Metadata`].
     Policy {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
@@ -607,7 +608,7 @@ pub enum Message {
         /// The question or its answer.
         ping: Ping,
     },
-    /// The labels and stops of members that have any. It precedes [`Message::Facts`] and [`Message::Hosts`].
+    /// The labels and stops of members that have any. It precedes [`Message::Metadata`] and [`Message::Hosts`].
     Profiles {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
@@ -755,7 +756,7 @@ impl Message {
             | Self::Stopping { .. }
             | Self::OtherSwarm { .. }
             | Self::Dissolved { .. }
-            | Self::Facts { .. }
+            | Self::Metadata { .. }
             | Self::Compare { .. }
             | Self::Spare { .. }
             | Self::Profiles { .. }

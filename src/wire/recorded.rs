@@ -12,7 +12,7 @@ use roundtable_core::id::{NodeId, PartitionId, ReplicaId, SessionId, SwarmId, Ve
 use roundtable_core::level::Level;
 use roundtable_core::recorded::Recorded;
 use roundtable_state_machine::collection::Action;
-use roundtable_state_machine::{Answer, Command, Entry, Kind, Operation, Origin, Query, Reply};
+use roundtable_state_machine::{Command, Entry, Kind, Operation, Origin, Query, QueryResult, Reply};
 
 const SWARM: SwarmId = SwarmId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 const PARTITION: PartitionId = PartitionId(300);
@@ -57,7 +57,7 @@ fn each_message_keeps_its_encoding_and_its_level() {
             assert_eq!(answer.level(), on_link(level), "{answer:?}");
         }
     }
-    Recorded::check::<Handicap>("handicap");
+    Recorded::check::<LeaderPenalty>("handicap");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn client_requests_keep_their_encoding() {
     encodings.push(encoded(&read));
     let entry = |kind, ttl_ms| {
         let entry = Entry { value: b"value".to_vec(), kind, version: Version(71_000), ttl_ms };
-        encoded(&Response::Answer { answer: Answer::Entry(Some(entry)), stale: false })
+        encoded(&Response::Answer { answer: QueryResult::Entry(Some(entry)), stale: false })
     };
     // A string costs nothing for its kind.
     encodings.push(entry(Kind::String, None));

@@ -15,7 +15,7 @@ use roundtable_client::Client;
 use roundtable_client::health::problems::ProblemKind;
 use roundtable_client::health::ready::should_get_requests;
 use roundtable_client::health::watch::MayStopWatch;
-use roundtable_client::health::{Purpose, RepeatedCheckup};
+use roundtable_client::health::{HealthScope, RepeatedCheckup};
 use roundtable_client::internal::testing::client_over;
 use roundtable_client::report::testing::{node, replica, status as status_of, view};
 use roundtable_client::report::view::name;
@@ -28,9 +28,9 @@ use roundtable_ports::http::{Access, Listener};
 use roundtable_ring::Growth;
 use roundtable_wire::raft::StateDigest;
 use roundtable_wire::{
-    Description, Diagnosis, Facts, NodeMetrics, NodeRequest, NodeResponse, NodeStatus, PartitionStatus,
-    PeerReport, PeerView, Refusal, ReplicaDigests, Request, Response, Rival, RivalKind, RpcError, StartPhase,
-    StorageStatus, SwarmView, Verification,
+    ConflictKind, Description, Diagnosis, MemberMetadata, NodeMetrics, NodeRequest, NodeResponse, NodeStatus,
+    PartitionStatus, PeerReport, PeerView, Refusal, ReplicaDigests, Request, Response, RpcError, StartPhase,
+    StorageStatus, SwarmConflict, SwarmView, Verification,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Nodes {
             })),
             NodeRequest::Describe(_) => NodeResponse::Describe(Description {
                 program: Level::default(),
-                facts: Facts::default(),
+                metadata: MemberMetadata::default(),
                 partitions: Vec::new(),
                 hosts: Vec::new(),
                 disk_hangs: to == node(3) && self.has(Fault::HangingDisk),
@@ -174,12 +174,14 @@ impl Nodes {
             }),
             NodeRequest::Diagnose(_) => {
                 let kind = match self.fault {
-                    Some(Fault::SecondSwarm) => Some(RivalKind::Swarm(SwarmId(8))),
-                    Some(Fault::Twin) => Some(RivalKind::Twin(node(3))),
+                    Some(Fault::SecondSwarm) => Some(ConflictKind::Swarm(SwarmId(8))),
+                    Some(Fault::Twin) => Some(ConflictKind::Twin(node(3))),
                     _ => None,
                 };
-                let rivals =
-                    kind.map(|kind| Rival { kind, host: None, prevails: false }).into_iter().collect();
+                let rivals = kind
+                    .map(|kind| SwarmConflict { kind, host: None, prevails: false })
+                    .into_iter()
+                    .collect();
                 NodeResponse::Diagnose(Diagnosis { rivals, expelled: Vec::new() })
             }
             NodeRequest::GetVerification(_) => {
@@ -332,7 +334,7 @@ async fn probes_ask_other_members_for_little() {
 #[tokio::test(start_paused = true)]
 async fn a_page_asks_for_rivals_and_differences_only_every_few_seconds() {
     let (nodes, client) = Nodes::with(Some(Fault::Differing));
-    let mut checkups = RepeatedCheckup::new(Purpose::Page);
+    let mut checkups = RepeatedCheckup::new(HealthScope::Page);
     for _ in 0..20 {
         assert_eq!(checkups.look(&client, nodes.view(), None).await.differences.count(), 1);
         tokio::time::sleep(Duration::from_secs(1)).await;

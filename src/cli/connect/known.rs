@@ -15,7 +15,7 @@ use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::multiaddr::is_loopback;
 use roundtable_net::Ticket;
 use roundtable_net::rendezvous::{RegisteredStage, Registration, Rendezvous};
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 /// Digits of an id that name a swarm. Fewer could be the name of a new one.
 const SHORT_ID: usize = 8;
@@ -177,7 +177,7 @@ impl Known {
     /// Joins what each source says. Members come before other `nodes`.
     pub(super) fn of(
         nodes: Vec<Registration>,
-        directories: Vec<(PathBuf, KeptNode)>,
+        directories: Vec<(PathBuf, DataDirInfo)>,
         services: Vec<Record>,
         logins: &Logins,
         saved: Option<Saved>,

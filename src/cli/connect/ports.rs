@@ -17,7 +17,7 @@ use crate::systemd::Record;
 use roundtable_core::id::SwarmId;
 use roundtable_net::port_in;
 use roundtable_net::rendezvous::Registration;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 /// Ports that a node tries, from the usual one on.
 const PORTS_TO_TRY: usize = 100;
@@ -68,7 +68,7 @@ impl KeptPorts {
             .map(|(path, it)| OtherNode::read(path, it.swarm_name, it.swarm, false));
         let own = own.and_then(|own| own.canonicalize().ok());
         let others = nodes.chain(services).filter(|it| it.home.canonicalize().ok() != own);
-        match own.as_deref().and_then(|own| KeptNode::read(own).ok()).filter(|node| node.swarm.is_some()) {
+        match own.as_deref().and_then(|own| DataDirInfo::read(own).ok()).filter(|node| node.swarm.is_some()) {
             Some(node) => Self::of(others, &node.swarm_name, node.swarm),
             None => Self::of(others, name, None),
         }

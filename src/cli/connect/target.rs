@@ -15,7 +15,7 @@ use super::{SECRET_VARIABLE, secret};
 use crate::local::inherited;
 use crate::options::given::given;
 use crate::options::variables::bare;
-use crate::output::advice::Aim;
+use crate::output::advice::SwarmOptions;
 use crate::output::exit::{Code, Failure};
 use crate::systemd::Record;
 use roundtable_client::connection::{DEFAULT_SWARM, addresses_in, split};
@@ -216,7 +216,7 @@ impl Target {
         };
         let runtime_dir = typed(&self.runtime_dir, self.sources.runtime_dir);
         let name = (name != DEFAULT_SWARM).then(|| name.to_owned());
-        Aim {
+        SwarmOptions {
             runtime_dir,
             swarm,
             name,

@@ -22,7 +22,7 @@ use roundtable_core::data_dir::{DataError, OpenError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 pub(crate) use roundtable_node::internal::account::data_directories as all;
 use roundtable_node::internal::account::{LINKS, links};
 use roundtable_node::{NodeBuilder, REPLICAS, Reach};
@@ -72,7 +72,7 @@ struct Directory {
     path: PathBuf,
     last_used: SystemTime,
     /// `None`: this version cannot read it.
-    node: Option<KeptNode>,
+    node: Option<DataDirInfo>,
 }
 
 /// The directories that the node may use, best first.
@@ -83,8 +83,8 @@ pub(crate) struct Candidates {
     /// Numbers of new directories.
     new: Range<u32>,
     /// The node that uses the directory tried before, if it has data.
-    beside: Option<KeptNode>,
-    tried: Option<KeptNode>,
+    beside: Option<DataDirInfo>,
+    tried: Option<DataDirInfo>,
     /// The swarm of each fitting directory with data.
     swarms: Vec<SwarmId>,
     /// Directories that would fit, but are left to a node of the other kind: with the weight 0, or without.
@@ -178,7 +178,7 @@ impl Candidates {
             if suffix.is_empty() {
                 let path = path.join(name);
                 let last_used = last_used(&path, 1).unwrap_or(UNIX_EPOCH);
-                let node = KeptNode::read(&path).ok();
+                let node = DataDirInfo::read(&path).ok();
                 directories.push(Directory { path, last_used, node });
             }
         }
@@ -282,7 +282,7 @@ let node = directory.node.as_ref()?;
     pub(crate) fn share_secret(&self, node: NodeBuilder, swarm: &str) -> NodeBuilder {
         match &self.beside {
             Some(beside) if beside.swarm_name != swarm => node,
-            Some(KeptNode { secret: Some(secret), .. }) => node.secret(secret.clone()),
+            Some(DataDirInfo { secret: Some(secret), .. }) => node.secret(secret.clone()),
             Some(_) => node.open(true),
             None => node,
         }
@@ -304,7 +304,7 @@ let node = directory.node.as_ref()?;
 
 /// Whether the node of a directory may have listened on the network.
 pub(crate) fn is_on_network(directory: &Path) -> bool {
-    KeptNode::last_reach(directory) != Some(Reach::ThisMachine)
+    DataDirInfo::last_reach(directory) != Some(Reach::ThisMachine)
 }
 
 /// Lets [`all`] find a `--data-dir`, and forgets those that are gone.
@@ -390,12 +390,12 @@ mod tests {
 
     /// A directory that a plain `up` has used. Its number is also the time when the node stopped.
     fn directory(number: u64, swarm: u128) -> Directory {
-        let node = KeptNode {
+        let node = DataDirInfo {
             swarm: Some(SwarmId(swarm)),
             name: "default".to_owned(),
             swarm_name: "default".to_owned(),
             members: vec![node(1)],
-            ..KeptNode::default()
+            ..DataDirInfo::default()
         };
         Directory {
             path: PathBuf::from(format!("/{number}")),
@@ -405,7 +405,7 @@ mod tests {
     }
 
     fn blank(number: u64) -> Directory {
-        Directory { node: Some(KeptNode::default()), ..directory(number, 0) }
+        Directory { node: Some(DataDirInfo::default()), ..directory(number, 0) }
     }
 
     fn unreadable(number: u64) -> Directory {

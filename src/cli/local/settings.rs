@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::state;
 use crate::output::advice::quoted;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 pub(crate) const FILE: &str = "place.json";
 
@@ -47,11 +47,11 @@ impl SavedSettings {
     pub(crate) fn read(directory: &Path) -> Self {
         let saved = fs::read(directory.join(FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let saved: Self = saved.unwrap_or_default();
-        let weight = match KeptNode::read(directory).ok().and_then(|node| node.is_weightless) {
+        let weight = match DataDirInfo::read(directory).ok().and_then(|node| node.is_weightless) {
             Some(true) => Some(0),
             _ => saved.weight.filter(|weight| *weight > 0),
         };
-        Self { weight, port: KeptNode::last_port(directory).or(saved.port), ..saved }
+        Self { weight, port: DataDirInfo::last_port(directory).or(saved.port), ..saved }
     }
 
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {

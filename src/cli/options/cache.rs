@@ -4,7 +4,6 @@ use clap::Args;
 
 use roundtable_client::Client;
 use roundtable_client::report::units::parse_bytes;
-use roundtable_net::Rpc;
 
 #[derive(Debug, Args)]
 pub(crate) struct PortCache {

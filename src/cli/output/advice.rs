@@ -16,12 +16,17 @@ const BEGINNING: &str = "`roundtable ";
 /// What follows a command that is to be run on another machine.
 const ELSEWHERE: [&str; 3] = [" there", " from there", " shows there"];
 
-static AIM: Mutex<Aim> =
-    Mutex::new(Aim { runtime_dir: None, swarm: None, name: None, secret_file: None, servers: Vec::new() });
+static AIM: Mutex<SwarmOptions> = Mutex::new(SwarmOptions {
+    runtime_dir: None,
+    swarm: None,
+    name: None,
+    secret_file: None,
+    servers: Vec::new(),
+});
 
 /// The values of the options that lead to a swarm, as far as a command needs them. None is a secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Aim {
+pub(crate) struct SwarmOptions {
     pub(crate) runtime_dir: Option<String>,
     pub(crate) swarm: Option<String>,
     /// The value of `--swarm` on another machine, which may have another swarm of that name.
@@ -30,7 +35,7 @@ pub(crate) struct Aim {
     pub(crate) servers: Vec<String>,
 }
 
-impl Aim {
+impl SwarmOptions {
     /// Makes this the aim of all later advice.
     pub(crate) fn take(self) {
         *lock(&AIM) = self;
@@ -108,7 +113,8 @@ pub(crate) fn followed_by(message: &str, sentence: &str) -> String {
 #[cfg(test)]
 #[test]
 fn each_command_gets_the_options_that_it_takes() {
-    let aim = Aim { swarm: Some("my shop".into()), servers: vec!["@t".into()], ..Aim::default() };
+    let aim =
+        SwarmOptions { swarm: Some("my shop".into()), servers: vec!["@t".into()], ..SwarmOptions::default() };
     for (advised, shown) in [
         ("stop", "stop --swarm 'my shop' --server @t"),
         ("up --lan", "up --lan --swarm 'my shop'"),
@@ -137,11 +143,15 @@ fn joined_sentences_have_one_full_stop_each() {
 #[cfg(test)]
 #[test]
 fn a_command_for_another_machine_gets_only_the_name() {
-    let aim = Aim { swarm: Some("id:12345678".into()), runtime_dir: Some("/d".into()), ..Aim::default() };
+    let aim = SwarmOptions {
+        swarm: Some("id:12345678".into()),
+        runtime_dir: Some("/d".into()),
+        ..SwarmOptions::default()
+    };
     let text = "run `roundtable invite` there";
     assert_eq!(aim.applied(text), text);
     assert_eq!(
-        Aim { name: Some("shop".into()), ..aim }.applied(text),
+        SwarmOptions { name: Some("shop".into()), ..aim }.applied(text),
         "run `roundtable invite --swarm shop` there"
     );
 }

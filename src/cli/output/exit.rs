@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::advice::aimed;
 use super::journal::{Priority, marked};
-use super::outlet::Stream;
+use super::queue::Stream;
 use super::render::{Format, visible, write_error_line};
 use roundtable_net::Ticket;
 

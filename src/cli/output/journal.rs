@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::LazyLock;
 
-use super::outlet::Stream;
+use super::queue::Stream;
 use crate::os::file_id;
 
 /// The journal breaks lines at 48 KiB, and would look for a prefix in the rest.

@@ -7,7 +7,7 @@ pub(super) mod exit;
 pub(crate) mod journal;
 pub(super) mod listing;
 pub(super) mod log;
-pub(super) mod outlet;
 pub(super) mod progress;
+pub(super) mod queue;
 pub(super) mod render;
 pub(super) mod spool;

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::outlet::{self, Stream};
+use super::queue::{self, Stream};
 use super::render::harmless;
 use roundtable_core::sync::lock;
 
@@ -58,7 +58,7 @@ impl Live {
     pub(crate) fn show(&mut self, text: String) {
         let bar = self.bar.clone();
         let message = harmless(&text);
-        if self.shown != text && outlet::draw(Stream::Out, move || bar.set_message(message)) {
+        if self.shown != text && queue::draw(Stream::Out, move || bar.set_message(message)) {
             self.shown = text;
         }
     }
@@ -67,7 +67,7 @@ impl Live {
 impl Drop for Live {
     fn drop(&mut self) {
         let bar = self.bar.clone();
-        outlet::draw(Stream::Out, move || {
+        queue::draw(Stream::Out, move || {
             *lock(&LIVE) = None;
             bar.finish_and_clear();
         });
@@ -89,7 +89,7 @@ pub(crate) struct ErrorLines;
 
 impl Write for ErrorLines {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        if outlet::queue(Stream::Err, lines) { Ok(lines.len()) } else { io::stderr().write(lines) }
+        if queue::queue(Stream::Err, lines) { Ok(lines.len()) } else { io::stderr().write(lines) }
     }
 
     fn flush(&mut self) -> io::Result<()> {

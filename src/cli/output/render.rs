@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::advice::{aim_within, aimed};
 use super::journal::{Priority, is_journal, marked};
-use super::outlet::{self, Stream};
+use super::queue::{self, Stream};
 
 /// The width of a terminal that doesn't tell its own.
 const USUAL_COLUMNS: usize = 80;
@@ -74,7 +74,7 @@ impl Output {
 
     /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
     pub(crate) fn detach(self) -> io::Result<()> {
-        outlet::detach([self.format, super::log::format()])
+        queue::detach([self.format, super::log::format()])
     }
 
     /// Sends answers to standard error if `is_taken`: standard output has the command's data, and nothing else.
@@ -125,8 +125,8 @@ impl Output {
             return Ok(());
         }
         match self.format {
-            Format::Text => write_line(&outlet::stamped(Stream::Out, self.priority, harmless(&text()))),
-            Format::Json => self.json_line(&outlet::timed_json(json())),
+            Format::Text => write_line(&queue::stamped(Stream::Out, self.priority, harmless(&text()))),
+            Format::Json => self.json_line(&queue::timed_json(json())),
         }
     }
 
@@ -172,7 +172,7 @@ impl Output {
 /// Writes one line to standard output.
 pub(crate) fn write_line(text: &str) -> io::Result<()> {
     let line = format!("{text}\n");
-    if outlet::queue(Stream::Out, line.as_bytes()) {
+    if queue::queue(Stream::Out, line.as_bytes()) {
         return Ok(());
     }
     let mut stdout = io::stdout().lock();
@@ -183,12 +183,12 @@ pub(crate) fn write_line(text: &str) -> io::Result<()> {
 /// Tells people something on standard error. The text begins with our own words, and those say whether it is a warning.
 pub(crate) fn note(text: &str) {
     let priority = if text.starts_with("WARNING: ") { Priority::Warning } else { Priority::Info };
-    write_error_line(&outlet::stamped(Stream::Err, priority, harmless(&aimed(text))));
+    write_error_line(&queue::stamped(Stream::Err, priority, harmless(&aimed(text))));
 }
 
 /// [`note`] for a text whose advice must stay as it is, or that begins with a name from the user.
 pub(crate) fn quote(text: &str) {
-    write_error_line(&outlet::stamped(Stream::Err, Priority::Info, harmless(text)));
+    write_error_line(&queue::stamped(Stream::Err, Priority::Info, harmless(text)));
 }
 
 /// Writes one line to standard error; ignores a closed stream.
@@ -197,7 +197,7 @@ pub(crate) fn write_error_line(text: &str) {
     #[allow(clippy::print_stderr, reason = "the harness of unit tests captures only the macro")]
     if cfg!(test) {
         eprint!("{line}");
-    } else if !outlet::queue(Stream::Err, line.as_bytes()) {
+    } else if !queue::queue(Stream::Err, line.as_bytes()) {
         let _ = io::stderr().write_all(line.as_bytes());
     }
 }

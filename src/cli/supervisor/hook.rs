@@ -5,7 +5,7 @@ use std::fs::File;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use super::{Attended, Launch, cannot_start, passed_on, with_code};
+use super::{GuardedCommand, Launch, cannot_start, passed_on, with_code};
 use crate::os::{self, Signal, Signals, find};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -76,7 +76,7 @@ async fn run_each(
     launch: &Launch,
     most: usize,
     mut runs: impl HookRuns,
-    running: &mut Option<Attended<'static>>,
+    running: &mut Option<GuardedCommand<'static>>,
 ) -> Result<End, Failure> {
     let mut signals = Signals::new()?;
     let mut status = ExitStatus::default();

@@ -1,12 +1,12 @@
 //! Runs the commands of users: those of `lock`, `elect`, `register`, `shards` and watches.
 //!
-//! **Guarantee.** Once a command is being ended, [`Attended::wait`] returns only when all its processes are gone. So
+//! **Guarantee.** Once a command is being ended, [`GuardedCommand::wait`] returns only when all its processes are gone. So
 //! its caller releases no lock or shard beside a server that a wrapper script has left running.
 //!
 //! This module decides: leases, deadlines and exit codes. `os` starts and ends the processes, and has a second process
 //! that keeps the deadlines if this one is killed or stopped.
 
-mod attended;
+mod guarded;
 mod hook;
 
 use std::ffi::OsString;
@@ -16,7 +16,7 @@ use std::process::{ExitCode, ExitStatus};
 use crate::os::{self, NotRun};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Format;
-pub(crate) use attended::{Attended, Launch};
+pub(crate) use guarded::{GuardedCommand, Launch};
 pub(crate) use hook::{HookRun, HookRuns, run_hook};
 
 /// A shell's exit codes for a command that cannot be run, and for one that does not exist.

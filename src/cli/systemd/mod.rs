@@ -27,7 +27,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_node::Reach;
-use roundtable_node::internal::{KeptNode, machine_id};
+use roundtable_node::internal::{DataDirInfo, machine_id};
 
 /// The variable by which a unit tells its node where the record is.
 pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";
@@ -190,8 +190,8 @@ impl Record {
         }
     }
 
-    fn kept(&self) -> Option<KeptNode> {
-        KeptNode::read(self.directory.as_ref()?).ok()
+    fn kept(&self) -> Option<DataDirInfo> {
+        DataDirInfo::read(self.directory.as_ref()?).ok()
     }
 
     /// The swarm whose data is in the directory now.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{Record, unit};
 use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_node::Reach;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 impl Record {
     /// What a unit of `service install` and its data directory say; `None` if there is no such unit.
@@ -31,7 +31,7 @@ impl Record {
         record.name = record.option("swarm").unwrap_or(DEFAULT_SWARM).into();
         let typed = record.options.iter().any(|word| word == "--lan").then_some(Reach::Lan);
         record.reach =
-            record.directory.as_deref().and_then(KeptNode::last_reach).or(typed).unwrap_or_default();
+            record.directory.as_deref().and_then(DataDirInfo::last_reach).or(typed).unwrap_or_default();
         record.learn_from_directory();
         Some(record)
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::handle::{Client, Error, InternalClient, Outcome};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_net::Rpc;
 use roundtable_ring::MAX_PARTITIONS;
 use roundtable_wire::{Grow, NodeStatus, SwarmView};
 

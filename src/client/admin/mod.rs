@@ -8,7 +8,6 @@ use crate::handle::{Client, Error, InternalClient};
 use crate::routing::ask_node::ask;
 use crate::routing::map::Map;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_net::Rpc;
 use roundtable_wire::{Discard, JoinTicket, Leave, NodeStatus, Recover, Status, Stop};
 
 impl Client {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::handle::{Client, Error, InternalClient, Outcome};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_net::Rpc;
 use roundtable_net::future::join_all;
 use roundtable_wire::{Describe, Description, Finish, NodeStatus, SwarmState, SwarmView};
 
@@ -115,7 +114,7 @@ impl UpgradeStatus {
         let mut levels = BTreeMap::new();
         let mut serving = BTreeSet::new();
         for (status, description) in answers {
-            let (level, needs) = (description.program, description.facts.level);
+            let (level, needs) = (description.program, description.metadata.level);
             nodes.insert(status.node, Some(NodeProgram { version: status.version.clone(), level, needs }));
             for replica in status.replicas.iter().filter(|replica| replica.has_quorum) {
                 serving.insert(replica.partition);

@@ -31,7 +31,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::Rpc;
 use roundtable_net::future::{join_all, try_join_all};
-use roundtable_state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
+use roundtable_state_machine::{LogPage, Operation, Query, QueryResult, Verified, Verifying};
 use roundtable_wire::{MAX_PIECE_BYTES, Refusal, Request, Response, RpcError};
 
 /// Exports of one partition to try before the backup fails.
@@ -491,7 +491,7 @@ impl Logs {
     ) -> Result<Option<LogPage>, BackupError> {
         let query = Query::Log { reader: self.reader, after, keep };
         match self.client.internal().read_at(partition, query).await.map_err(failed_at(partition))? {
-            Answer::Log(page) => Ok(page),
+            QueryResult::Log(page) => Ok(page),
             _ => Err(unexpected().into()),
         }
     }

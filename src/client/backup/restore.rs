@@ -30,8 +30,8 @@ use roundtable_core::id::{FencingToken, PartitionId, SwarmId, Version};
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::future::try_join_all;
 use roundtable_state_machine::{
-    Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
-    Reply,
+    ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
+    QueryResult, Reply,
 };
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
@@ -449,7 +449,7 @@ impl RestoreTarget {
 
     async fn contents(self, partition: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {
         match self.client.internal().read_at(partition, Query::Contents).await? {
-            Answer::Contents { empty, import, .. } => Ok((empty, import)),
+            QueryResult::Contents { empty, import, .. } => Ok((empty, import)),
             _ => Err(unexpected().into()),
         }
     }

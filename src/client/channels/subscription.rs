@@ -10,7 +10,6 @@ use futures::future::BoxFuture;
 use super::rules::check;
 use super::subscribers::Subscriber;
 use crate::handle::{Client, Error, KeyError};
-use roundtable_net::Rpc;
 use roundtable_wire::{ChannelMessage, ChannelRequest, Request, Topic, TopicKind};
 
 /// # Channels and shards

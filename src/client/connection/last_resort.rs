@@ -11,7 +11,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::{ClientInbound, new_client};
-use crate::handle::{Client, InternalClient};
+use crate::handle::InternalClient;
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_net::{Identity, Net, NetConfig, Role};

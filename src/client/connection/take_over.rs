@@ -13,7 +13,6 @@ use crate::backup::{
     MAX_ADDRESSES, Original, RestoreError, RestoreMode, RestoreProgress, RestoreSummary, TimeOff,
 };
 use crate::handle::Client;
-use roundtable_net::Rpc;
 use roundtable_net::{Ticket, nearby};
 
 /// How long a member of the original has to take a connection, and then to serve a read.

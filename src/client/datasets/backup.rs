@@ -14,7 +14,6 @@ use crate::backup::{
 };
 use crate::handle::{Client, Error, InternalClient};
 use roundtable_core::dataset::SCRIPT_PREFIX;
-use roundtable_net::Rpc;
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
 

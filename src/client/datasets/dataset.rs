@@ -8,14 +8,13 @@ use futures::Stream;
 use super::{BlockTransfer, DatasetReader, DatasetWriter};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, failure};
-use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_state_machine::{
-    Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Replaces, Reply, SealedDataset,
+    KeyBytes, MAX_LISTED_DATASETS, Operation, Query, QueryResult, Replaces, Reply, SealedDataset,
 };
 use roundtable_wire::{BlockRefusal, BlockRequest, MemberView, Request, RpcError};
 
@@ -68,9 +67,9 @@ pub async fn datasets_led_by(
     Ok(datasets)
 }
 
-fn page_of_datasets(answer: Answer) -> Option<(Vec<(KeyBytes, SealedDataset)>, bool)> {
+fn page_of_datasets(answer: QueryResult) -> Option<(Vec<(KeyBytes, SealedDataset)>, bool)> {
     match answer {
-        Answer::Datasets { datasets, more } => Some((datasets, more)),
+        QueryResult::Datasets { datasets, more } => Some((datasets, more)),
         _ => None,
     }
 }
@@ -114,7 +113,7 @@ impl Dataset {
 
     async fn ask(&self, with_blocks: bool) -> Result<Option<SealedDataset>, Error> {
         match self.client.internal().read(Query::Dataset { name: self.name.clone(), with_blocks }).await? {
-            Answer::Dataset(found) => Ok(found),
+            QueryResult::Dataset(found) => Ok(found),
             _ => Err(unexpected()),
         }
     }

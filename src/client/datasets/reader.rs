@@ -16,10 +16,8 @@ use tokio::task::JoinSet;
 use super::writer::joined;
 use super::{BlockTransfer, DatasetError};
 use crate::handle::Error;
-use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::dataset::{BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::Version;
-use roundtable_net::Rpc;
 
 /// Blocks that one reader fetches in parallel.
 const READ_AHEAD: usize = 4;

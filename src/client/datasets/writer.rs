@@ -14,13 +14,11 @@ use tokio::task::{JoinError, JoinSet};
 use super::sealing::{Confirmed, keep_alive};
 use super::{BlockTransfer, DatasetError, give_up};
 use crate::handle::{Client, Error};
-use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, MAX_RECORD_BYTES,
     Manifest,
 };
 use roundtable_core::id::{DatasetId, Version};
-use roundtable_net::Rpc;
 use roundtable_state_machine::Replaces;
 
 /// Blocks that one writer sends in parallel.

@@ -20,7 +20,6 @@ use super::{Client, ClientState, Error, InternalClient};
 use crate::locks::TrackedRelease;
 use crate::routing::call::{Action, Call};
 use roundtable_core::sync::lock;
-use roundtable_net::Rpc;
 use roundtable_state_machine::Operation;
 use roundtable_wire::SwarmView;
 

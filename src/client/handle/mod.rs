@@ -38,7 +38,7 @@ use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
 use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
 use roundtable_net::future::{Boxed, boxed};
-use roundtable_state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
+use roundtable_state_machine::{MAX_DEADLINE, Operation, Query, QueryResult, Reply};
 
 use crate::routing::ask_node::ask;
 use crate::routing::call::{Action, Call, Lanes, unexpected};
@@ -166,7 +166,7 @@ pub(crate) struct ClientState {
     pub(crate) clock: Clock,
     pub(crate) background: Background,
     pub(crate) ending: ending::Ending,
-    pub(crate) keeper: Arc<locks::Keeper>,
+    pub(crate) keeper: Arc<locks::LeaseRenewer>,
     pub(crate) releases: locks::Releases,
     pub(crate) subscribers: SubscribersSlot,
     pub(crate) publishes_at: Mutex<Option<NodeId>>,
@@ -397,7 +397,7 @@ impl<'a> InternalClient<'a> {
     ///
     /// # Errors
     /// If the node refused, or did not answer before the deadline. [`Error::Unknown`]: a change may have been made.
-    pub async fn ask<A: Listed>(self, node: NodeId, request: A) -> Result<A::Answer, Error> {
+    pub async fn ask<A: Listed>(self, node: NodeId, request: A) -> Result<A::Output, Error> {
         ask(self.client, Some(node), request).await
     }
 
@@ -421,13 +421,13 @@ impl<'a> InternalClient<'a> {
     }
 
     /// Queries the partition of the query's key.
-    pub async fn read(self, query: Query) -> Result<Answer, Error> {
+    pub async fn read(self, query: Query) -> Result<QueryResult, Error> {
         query.check()?;
         Call::new(self.client, Action::read(query)).run().await?.answer()
     }
 
     /// Queries the given partition.
-    pub async fn read_at(self, partition: PartitionRef, query: Query) -> Result<Answer, Error> {
+    pub async fn read_at(self, partition: PartitionRef, query: Query) -> Result<QueryResult, Error> {
         Call::new(self.client, Action::read_at(partition, query)).run().await?.answer()
     }
 

@@ -317,7 +317,7 @@ impl Net {
     pub(crate) fn claims(&self, partition: u32) -> usize {
         let query = Query::Locks { after: Vec::new(), limit: MAX_LISTED };
         match self.world().partitions[partition as usize].query(&query) {
-            Answer::Locks { locks, .. } => locks.len(),
+            QueryResult::Locks { locks, .. } => locks.len(),
             other => panic!("no locks: {other:?}"),
         }
     }
@@ -515,7 +515,7 @@ impl World {
                     let later = log.iter().filter(|(index, _)| *index > after.unwrap_or(self.index));
                     state.page_of(later.map(|(index, command)| (*index, &command[..])), self.index)
                 });
-                Response::Answer { answer: Answer::Log(page), stale: false }
+                Response::Answer { answer: QueryResult::Log(page), stale: false }
             }
             Request::Read { partition, query: Query::Changed(query), .. } => self.changes(*partition, query),
             Request::Read { partition, consistency, query, .. } => {
@@ -546,7 +546,7 @@ impl World {
                 let rest = &self.exports[at][usize::try_from(*offset).unwrap()..];
                 Response::Piece(rest[..rest.len().min(PIECE_BYTES)].to_vec())
             }
-            Request::Glance { keys, with_values, .. } => {
+            Request::ReadBatch { keys, with_values, .. } => {
                 let read = |key: &Key| {
                     let (partition, key) = (self.partition_of(&key.name), key.clone());
                     self.advance(partition);
@@ -557,7 +557,7 @@ impl World {
                 };
                 let answers: Vec<_> = keys.iter().map(read).collect();
                 self.read_bytes += roundtable_core::codec::encode(&answers).len();
-                Response::Glances(answers)
+                Response::BatchResults(answers)
             }
             Request::Access(_) => {
                 Response::Refused(Refusal::BadRequest("this swarm has no secret".to_owned()))
@@ -589,7 +589,7 @@ impl World {
             let is_busy = self.partitions[partition.0 as usize].has_prepared(&query.selection);
             page.activity = if is_busy { Activity::Busy } else { Activity::Quiet };
         }
-        Response::Answer { answer: Answer::Changed(page.into()), stale: false }
+        Response::Answer { answer: QueryResult::Changed(page.into()), stale: false }
     }
 
     /// The request waits with this number.
@@ -601,7 +601,7 @@ impl World {
             Watch::Lease(asked) => table.ask(tag, asked, now.as_micros(), now).map(|_| None).unwrap(),
             Watch::EndLease { holder } => {
                 table.end(*holder);
-                Some(Answer::Lease { rank: 0, mark })
+                Some(QueryResult::Lease { rank: 0, mark })
             }
             other => panic!("not about leases: {other:?}"),
         };
@@ -865,7 +865,7 @@ impl Net {
             let tag = self.world().ask_for_elements(partition, (key, *place, *want));
             for _ in 0..timeout_ms {
                 if !self.world().waits_for_elements(partition, key, tag) {
-                    return Ok(Response::Answer { answer: Answer::Turn, stale: false });
+                    return Ok(Response::Answer { answer: QueryResult::ElementReady, stale: false });
                 }
                 sleep(MS).await;
             }
@@ -877,7 +877,7 @@ impl Net {
             sleep(100 * MS).await;
             let index = self.world().changed.get(&partition).copied().unwrap_or(0);
             let position = Position { term: 1, index };
-            let answer = Answer::Changes { position, changes: None };
+            let answer = QueryResult::Changes { position, changes: None };
             return Ok(self.world().too_late(&request).unwrap_or(Response::Answer { answer, stale: false }));
         }
         for _ in 0..timeout_ms {

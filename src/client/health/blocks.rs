@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Purpose;
+use super::HealthScope;
 use crate::datasets::{Census, Evidence};
 use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
@@ -53,14 +53,14 @@ pub async fn count_of(client: &Client, node: NodeId, afresh: bool) -> Result<Opt
 
 impl BlockHealth {
     /// Asks these members, which run. A census may take as long as it needs for a stop, which can't do without it.
-    pub(super) async fn look(client: &Client, nodes: &[NodeId], purpose: Purpose) -> Self {
+    pub(super) async fn look(client: &Client, nodes: &[NodeId], purpose: HealthScope) -> Self {
         let mut counts = BTreeMap::new();
         let mut asked = nodes.to_vec();
         for afresh in [false, true] {
             let responses =
                 join_all(ALL_AT_ONCE, asked.iter().map(|node| count_of(client, *node, afresh))).await;
             if responses.contains(&Err(Error::Unfinished)) {
-                let limit = if purpose == Purpose::SafeStop { Duration::MAX } else { CENSUS_LIMIT };
+                let limit = if purpose == HealthScope::SafeStop { Duration::MAX } else { CENSUS_LIMIT };
                 return Self::by_census(client, nodes, limit).await;
             }
             counts

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::blocks::BlockHealth;
-use super::checkup::refuses_writes;
+use super::health_report::refuses_writes;
 use super::votes::{PartitionVotes, SwarmVotes};
 use crate::handle::Client;
 use crate::report::units;

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
     use crate::report::testing::{client_of, joint_replica, member, node, replica, status, view};
     use roundtable_ring::Host;
-    use roundtable_wire::{PartitionStatus, Rival, RivalKind};
+    use roundtable_wire::{ConflictKind, PartitionStatus, SwarmConflict};
 
     #[test]
     fn each_outage_is_named_by_its_cause() {
@@ -160,7 +160,7 @@ mod tests {
         let linked = NodeStatus { links: vec![node(2)], ..stuck(1) };
         let damaged = status(1, vec![PartitionStatus { damaged: true, ..replica(0, &[1], (9, 1)) }]);
         let none = Diagnosis::default;
-        let refused = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
+        let refused = SwarmConflict { kind: ConflictKind::NewerSecret, host: None, prevails: true };
         for (statuses, diagnosis, part, advises_start) in [
             (vec![stuck(1)], none(), "check the network", true),
             (vec![status(1, Vec::new())], none(), "check the network", true),

@@ -8,7 +8,7 @@ use crate::handle::Client;
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
-use roundtable_wire::{GetLoad, Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
+use roundtable_wire::{GetLoad, LeaderPenalty, ListPeers, NodeStatus, PeerReport, SwarmView};
 
 /// How long a node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub struct MemberHealth {
     /// Whether it has answered any node that dialled it back. `None`: no node has tried that lately.
     pub can_be_dialled: Option<bool>,
     /// Why others lead partitions that it owns.
-    pub passed_over: Option<Handicap>,
+    pub passed_over: Option<LeaderPenalty>,
     /// How long its syncs take, if it is passed over for that.
     pub slow_sync_ms: Option<u16>,
 }
@@ -43,7 +43,7 @@ impl PeerHealth {
         let mut health = Self::judge(view.node, join_all(ALL_AT_ONCE, nodes.into_iter().map(ask)).await);
         let answering = statuses.iter().map(|status| status.node);
         let unsteady: Vec<_> =
-            answering.filter(|it| health.of(*it).passed_over == Some(Handicap::Unsteady)).collect();
+            answering.filter(|it| health.of(*it).passed_over == Some(LeaderPenalty::Unsteady)).collect();
         let ask = |node| async move { (node, client.internal().ask(node, GetLoad).await.ok()) };
         for (node, load) in join_all(ALL_AT_ONCE, unsteady.into_iter().map(ask)).await {
             health.0.entry(node).or_default().slow_sync_ms = load.and_then(|load| load.slow_sync_ms);
@@ -93,11 +93,11 @@ impl MemberHealth {
                 "has a slow disk, so other nodes lead its partitions",
                 "`roundtable doctor` there measures it",
             )),
-            Some(Handicap::Far) => Some((
+            Some(LeaderPenalty::Far) => Some((
                 "is far from a majority, so nearer nodes lead its partitions",
                 "if it is not at another site, check its network",
             )),
-            Some(Handicap::Unsteady) => Some(("is unsteady, so other nodes lead its partitions", CHECK)),
+            Some(LeaderPenalty::Unsteady) => Some(("is unsteady, so other nodes lead its partitions", CHECK)),
             None => self.unsteady.then_some(("is unsteady", CHECK)),
         }
     }
@@ -117,7 +117,7 @@ mod tests {
                 round_trip_us: Some(u32::from(by) * 500),
                 is_unsteady: Some(by == 3 || of == 3),
                 can_be_dialled: Some(by != 2),
-                passed_over: (by == 1 && of == 3).then_some(Handicap::Unsteady),
+                passed_over: (by == 1 && of == 3).then_some(LeaderPenalty::Unsteady),
             };
             (node(by), PeerReport((1..=3).filter(|of| *of != by).map(peer).collect()))
         };

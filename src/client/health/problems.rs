@@ -6,11 +6,11 @@ use std::fmt;
 use serde::Serialize;
 
 use super::blocks::BlockHealth;
-use super::checkup::{Checkup, refuses_writes};
+use super::health_report::{HealthReport, refuses_writes};
 use super::inbound::CURE;
 use super::may_stop::{MayStop, Obstacle, blocks_text};
-use super::purpose::Asked;
 use super::replicas::Replicas;
+use super::scope::Asked;
 use crate::report::plural::counted;
 use crate::report::rivals;
 use crate::report::units::{first_few, partitions};
@@ -120,7 +120,7 @@ enum Unwritable {
     Unlinked,
 }
 
-impl Checkup {
+impl HealthReport {
     /// The problems that follow from the facts, the gravest first.
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Problem::of_rivals(&self.diagnosis, Some(&self.view));
@@ -384,7 +384,7 @@ mod tests {
         let statuses: Vec<_> = (1..).zip(links).map(linked).collect();
         let mut peers = PeerHealth::default();
         peers.note_dials(&hidden.iter().map(|number| (node(*number), false)).collect::<Vec<_>>());
-        let mut checkup = Checkup::of(view.clone(), statuses, Layout::default(), Differences::default());
+        let mut checkup = HealthReport::of(view.clone(), statuses, Layout::default(), Differences::default());
         checkup.peers = peers;
         checkup.problems().iter().map(|it| it.kind).collect()
     }
@@ -403,17 +403,17 @@ mod tests {
         let mut view = view(3);
         (view.members[0].state, view.members[0].weight) = (MemberState::Dead, 0);
         view.members[1].state = MemberState::Dead;
-        let found = Checkup::of(view, Vec::new(), Layout::default(), Differences::default()).problems();
+        let found = HealthReport::of(view, Vec::new(), Layout::default(), Differences::default()).problems();
         assert!(matches!(&found[..], [one] if one.text.starts_with(&name(node(2)))), "{found:?}");
     }
 
     /// Three nodes with one partition, which node 1 leads if it has a quorum.
-    fn of_three(has_quorum: bool) -> Checkup {
+    fn of_three(has_quorum: bool) -> HealthReport {
         let held = PartitionStatus { leader: Some(node(1)), has_quorum, ..replica(0, &[1, 2, 3], (9, 1)) };
         let of =
             |number| NodeStatus { links: (1..=3).map(node).collect(), ..status(number, vec![held.clone()]) };
         let view = SwarmView { partitions: 1, ..view(3) };
-        Checkup::of(view, (1..=3).map(of).collect(), Layout::default(), Differences::default())
+        HealthReport::of(view, (1..=3).map(of).collect(), Layout::default(), Differences::default())
     }
 
     #[test]
@@ -440,7 +440,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_stops_writes_beside_a_dead_damaged_or_unlinked_voter_but_not_a_late_one() {
-        let with = |change: fn(&mut Checkup)| {
+        let with = |change: fn(&mut HealthReport)| {
             let mut checkup = of_three(true);
             checkup.statuses[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
             change(&mut checkup);

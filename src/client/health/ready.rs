@@ -17,11 +17,11 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 
 use super::blocks::{awaited_by, count_of};
-use super::checkup::refuses_writes;
+use super::health_report::refuses_writes;
 use super::lag::Marks;
 use super::may_stop::{blocks_text, statuses};
-use super::purpose::is_small;
 use super::rivals::{diagnose, objection};
+use super::scope::is_small;
 use super::votes::SwarmVotes;
 use crate::handle::{Client, Error};
 use crate::layout::Layout;

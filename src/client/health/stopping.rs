@@ -2,7 +2,7 @@
 
 use super::may_stop::blocks_text;
 use super::problems::refusal_text;
-use super::{Checkup, Purpose};
+use super::{HealthReport, HealthScope};
 use crate::handle::{Client, Error};
 use crate::report::units::partitions;
 use crate::report::view::name;
@@ -27,7 +27,7 @@ pub async fn stop_safety(client: &Client, node: NodeId) -> Result<StopSafety, Er
     if view.members.iter().all(|member| member.node == node || !member.holds_data()) {
         return Ok(StopSafety::Never("no other member holds data; start one, or leave out --when-safe"));
     }
-    let mut checkup = Checkup::look(client, view, Purpose::SafeStop).await;
+    let mut checkup = HealthReport::look(client, view, HealthScope::SafeStop).await;
     if checkup.differences.count() > 0 {
         return Ok(StopSafety::Never("replicas differ; `roundtable verify` shows which, and what to do"));
     }
@@ -50,7 +50,7 @@ pub async fn stop_safety(client: &Client, node: NodeId) -> Result<StopSafety, Er
     })
 }
 
-impl Checkup {
+impl HealthReport {
     /// How many partitions lose their quorum if the node whose view this is gets a request to stop now.
     pub fn lost_by_stop(&self) -> usize {
         self.votes().lost_without(self.view.node, self.hands_over())

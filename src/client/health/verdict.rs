@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::blocks::BlockHealth;
 use super::may_stop::{MayStop, MayStopJson, Obstacle, names, one_or_two, which_count};
-use super::{Asked, Checkup, room};
+use super::{Asked, HealthReport, room};
 use crate::layout::Layout;
 use crate::report::units;
 use crate::report::view::name;
@@ -44,7 +44,7 @@ pub struct DomainVerdict {
     pub only: Option<DomainName>,
 }
 
-impl Checkup {
+impl HealthReport {
     /// The verdict. While replicas differ, no node may stop: it may have the only right copy.
     pub fn health(&self) -> Health {
         let Self { view, statuses, layout, differences, blocks, .. } = self;
@@ -289,7 +289,7 @@ mod tests {
         let hosts = numbers.clone().enumerate().map(|(at, number)| (node(number), host(at))).collect();
         let statuses: Vec<_> = numbers.clone().map(status).collect();
         let level = if spreads { Level::TWO } else { Level::ONE };
-        Checkup::of(view, statuses, Layout { hosts, level, ..Layout::default() }, Differences::default())
+        HealthReport::of(view, statuses, Layout { hosts, level, ..Layout::default() }, Differences::default())
             .health()
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::checkup::refuses_writes;
+use super::health_report::refuses_writes;
 use super::replicas::Replicas;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::vec_map::VecMap;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::may_stop::{MayStop, Obstacle};
-use super::{Checkup, Purpose};
+use super::{HealthReport, HealthScope};
 use crate::handle::Client;
 use crate::report::names::named_view;
 use roundtable_core::backoff::Backoff;
@@ -87,7 +87,7 @@ impl MayStopWatch {
     /// `None`: the node has no swarm, or doesn't answer.
     async fn check(&self) -> Option<Report> {
         let view = named_view(&self.client).await.ok()?;
-        let checkup = Checkup::look(&self.client, view, Purpose::Up).await;
+        let checkup = HealthReport::look(&self.client, view, HealthScope::Up).await;
         Some(Report::new(checkup.health().node, &checkup.view))
     }
 

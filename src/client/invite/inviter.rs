@@ -6,7 +6,6 @@ use tokio::time::{Instant, sleep};
 
 use super::MAX_INVITATIONS;
 use crate::handle::{Client, Error};
-use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;

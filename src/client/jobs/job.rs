@@ -25,7 +25,6 @@ use super::slices::records_per_task;
 use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome};
-use crate::routing::any_rpc::AnyRpc;
 use roundtable_compute::programs::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,
@@ -33,7 +32,6 @@ use roundtable_compute::programs::{
 use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_state_machine::MAX_KEY_BYTES;
 use roundtable_wire::{

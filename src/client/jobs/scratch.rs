@@ -11,7 +11,6 @@ use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::datasets::{BlockTransfer, Placement};
 use crate::handle::{Client, InternalClient};
 use roundtable_core::id::NodeId;
-use roundtable_net::Rpc;
 
 /// A member counts as lost after this time without a link.
 const LOST_AFTER: Duration = Duration::from_secs(2);

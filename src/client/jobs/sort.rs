@@ -26,12 +26,10 @@ use super::stream::MadeRuns;
 use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, Placement, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome};
-use crate::routing::any_rpc::AnyRpc;
 use roundtable_compute::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
 use roundtable_compute::table::{Keying, Tally};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
-use roundtable_net::Rpc;
 use roundtable_net::future::{Boxed, boxed, try_join_all};
 use roundtable_wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, WorkError, WorkRequest, WorkResponse};
 

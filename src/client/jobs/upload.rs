@@ -10,7 +10,6 @@ use crate::datasets::DatasetError;
 use crate::handle::{Client, InternalClient, Outcome};
 use roundtable_compute::programs::{MAX_COMPONENT_BYTES, ProgramError};
 use roundtable_core::dataset::Format;
-use roundtable_net::Rpc;
 use roundtable_wire::ProgramRef;
 
 /// Prefix of the names of datasets that are programs; the hash follows.

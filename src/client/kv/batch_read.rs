@@ -10,8 +10,8 @@ use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::Rpc;
 use roundtable_net::future::join_all;
-use roundtable_state_machine::{Answer, Entry, Key, Query, Stamp};
-use roundtable_wire::{MAX_GLANCED, Request, Response};
+use roundtable_state_machine::{Entry, Key, Query, QueryResult, Stamp};
+use roundtable_wire::{MAX_BATCH_READS, Request, Response};
 
 /// A silent leader leaves most of the deadline for the reads that follow.
 const TIMEOUT: Duration = Duration::from_millis(400);
@@ -23,8 +23,8 @@ const PARALLEL: usize = 256;
 type LedKeys = (NodeId, Vec<usize>);
 
 /// Whether a stamp shows a key as it was read.
-fn confirms(stamp: Option<&Answer>, read: Option<&Answer>) -> bool {
-    let (Some(Answer::Stamps { stamps, .. }), Some(Answer::Entry(entry))) = (stamp, read) else {
+fn confirms(stamp: Option<&QueryResult>, read: Option<&QueryResult>) -> bool {
+    let (Some(QueryResult::Stamps { stamps, .. }), Some(QueryResult::Entry(entry))) = (stamp, read) else {
         return false;
     };
     match stamps[..] {
@@ -53,15 +53,15 @@ impl Client {
         keys: &[&Key],
         groups: &[LedKeys],
         with_values: bool,
-    ) -> Vec<(usize, Option<Answer>)> {
+    ) -> Vec<(usize, Option<QueryResult>)> {
         let ask = |at: usize| async move {
             let (leader, numbers) = &groups[at];
             let keys = numbers.iter().map(|number| keys[*number].clone()).collect();
-            let request = Request::Glance { swarm, keys, with_values };
+            let request = Request::ReadBatch { swarm, keys, with_values };
             self.check_rights(&request).ok()?;
             match self.internal().rpc().call(*leader, request, TIMEOUT.min(self.internal().deadline())).await
             {
-                Ok(Response::Glances(found)) => Some(found),
+                Ok(Response::BatchResults(found)) => Some(found),
                 _ => None,
             }
         };
@@ -73,7 +73,7 @@ impl Client {
         answers
     }
 
-    async fn read_by_partition(&self, keys: &[&Key]) -> Vec<Option<Answer>> {
+    async fn read_by_partition(&self, keys: &[&Key]) -> Vec<Option<QueryResult>> {
         // The caller's own reads wait for a failover.
         let client = &self.with_deadline(self.internal().deadline() / 2).with_quorum_wait(Duration::ZERO);
         let mut answers = vec![None; keys.len()];
@@ -84,17 +84,17 @@ impl Client {
         }
         let mut pages = Vec::new();
         for (partition, numbers) in by_partition {
-            pages.extend(numbers.chunks(MAX_GLANCED).map(|page| (partition, page.to_vec())));
+            pages.extend(numbers.chunks(MAX_BATCH_READS).map(|page| (partition, page.to_vec())));
         }
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
             (page, client.internal().read_at(partition, Query::GetMany { keys }).await)
         };
         for (page, answer) in join_all(PARALLEL, pages.into_iter().map(ask)).await {
-            let Ok(Answer::Entries(found)) = answer else { continue };
+            let Ok(QueryResult::Entries(found)) = answer else { continue };
             for (at, entry) in found {
                 if let Some(number) = page.get(at as usize) {
-                    answers[*number] = Some(Answer::Entry(entry));
+                    answers[*number] = Some(QueryResult::Entry(entry));
                 }
             }
         }
@@ -104,10 +104,10 @@ impl Client {
 
 #[doc(hidden)]
 impl InternalClient<'_> {
-    /// For each key, what [`Request::Glance`] answers.
-    pub async fn read_batch(self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
+    /// For each key, what [`Request::ReadBatch`] answers.
+    pub async fn read_batch(self, keys: &[&Key], with_values: bool) -> Vec<Option<QueryResult>> {
         let mut answers = vec![None; keys.len()];
-        if keys.len() > MAX_GLANCED {
+        if keys.len() > MAX_BATCH_READS {
             return if with_values { self.client.read_by_partition(keys).await } else { answers };
         }
         let Some(view) = self.client.shared.router.cached().filter(|_| keys.len() > 1) else {
@@ -126,7 +126,7 @@ impl InternalClient<'_> {
     /// One node answers for all its keys at one moment: the client's own, or the only leader. The other keys are read before
     /// that, and confirmed after it, as in `transactions::stamps`.
     pub async fn read_at_one_moment(self, keys: &[&Key]) -> Option<Vec<Option<Entry>>> {
-        let view = self.client.shared.router.cached().filter(|_| keys.len() <= MAX_GLANCED)?;
+        let view = self.client.shared.router.cached().filter(|_| keys.len() <= MAX_BATCH_READS)?;
         let mut others = self.client.by_leader(&view, keys);
         let home = self.rpc().home();
         let is_alone = others.len() == 1;
@@ -134,7 +134,7 @@ impl InternalClient<'_> {
         let glance = |groups, with_values| self.client.glance(view.swarm, keys, groups, with_values);
 
         let before = glance(&others, true).await;
-        let is_absent = |(_, answer): &(_, _)| matches!(answer, Some(Answer::Entry(None)));
+        let is_absent = |(_, answer): &(_, _)| matches!(answer, Some(QueryResult::Entry(None)));
         let first_stamps =
             if before.iter().any(is_absent) { Some(glance(&others, false).await) } else { None };
         let at_the_moment = glance(&middle, true).await;
@@ -151,7 +151,7 @@ impl InternalClient<'_> {
 
         let mut entries = vec![None; keys.len()];
         for (number, answer) in before.into_iter().chain(at_the_moment) {
-            let Answer::Entry(entry) = answer? else { return None };
+            let QueryResult::Entry(entry) = answer? else { return None };
             entries[number] = entry;
         }
         is_confirmed.then_some(entries)

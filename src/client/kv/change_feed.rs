@@ -22,7 +22,7 @@ use crate::routing::map::PartitionRef;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_state_machine::{Answer, Key, Position, Query};
+use roundtable_state_machine::{Key, Position, Query, QueryResult};
 
 /// Most changed keys of a partition that a watch has yet to read. Beyond them, it lists the keys again.
 const MAX_UNREAD_KEYS: usize = 256;
@@ -155,7 +155,7 @@ impl FeedReader {
         };
         let read = |name: Arc<[u8]>| async move {
             match client.internal().read(Query::Get { key: name.to_vec() }).await? {
-                Answer::Entry(entry) => Ok((name.to_vec(), entry)),
+                QueryResult::Entry(entry) => Ok((name.to_vec(), entry)),
                 _ => Err(unexpected()),
             }
         };

@@ -2,11 +2,13 @@
 
 use rand::RngExt as _;
 
-use crate::handle::{Client, Error, InternalClient, failure};
+use crate::handle::{Error, InternalClient, failure};
 use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 use roundtable_core::id::Version;
 use roundtable_core::sync::lock;
-use roundtable_state_machine::{Answer, Edited, Edits, Entry, Key, Operation, Query, Reply, Want, Watch};
+use roundtable_state_machine::{
+    Edited, Edits, Entry, Key, Operation, Query, QueryResult, Reply, Want, Watch,
+};
 
 #[doc(hidden)]
 impl InternalClient<'_> {
@@ -37,7 +39,7 @@ impl InternalClient<'_> {
         each: Vec<Edits>,
     ) -> Result<Vec<Edited>, Error> {
         match self.read(Query::Try { key, version, before, each }).await? {
-            Answer::Tried(tried) => Ok(tried),
+            QueryResult::Tried(tried) => Ok(tried),
             _ => Err(unexpected()),
         }
     }

@@ -9,7 +9,6 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, failure, ttl_ms, version};
 use crate::routing::call::{Action, Call, Wait};
 use roundtable_core::id::Version;
-use roundtable_net::Rpc;
 use roundtable_state_machine::{Entry, Operation, Query, Reply, Watch};
 
 /// The keys and entries of a [`Client::scan`].

@@ -18,7 +18,6 @@ use super::values::{Contents, Values};
 use super::watch::{KeyChange, Known, Watcher};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use roundtable_core::sync::lock;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_state_machine::collection::AnyEntry;
 use roundtable_state_machine::logged::Kind;

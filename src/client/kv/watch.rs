@@ -29,8 +29,7 @@ use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::vec_map::VecMap;
-use roundtable_net::Rpc;
-use roundtable_state_machine::{Answer, Entry, Key, KeyEvent, PageSize, Position, Query, Watch};
+use roundtable_state_machine::{Entry, Key, KeyEvent, PageSize, Position, Query, QueryResult, Watch};
 use roundtable_wire::Consistency;
 
 /// Most keys that one watch knows in one partition.
@@ -81,7 +80,7 @@ impl Client {
 
 impl Client {
     /// Waits for the answer to a watch, however long that takes. Only an outage has the client's deadline.
-    pub(crate) async fn wait_until(&self, watch: &Watch) -> Result<Answer, Error> {
+    pub(crate) async fn wait_until(&self, watch: &Watch) -> Result<QueryResult, Error> {
         watch.check()?;
         let client = self.with_full_quorum_wait();
         let call = || Wait::new(&client, watch.clone());
@@ -108,7 +107,7 @@ impl InternalClient<'_> {
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
         match Wait::at(self.client, partition, Watch::AllEvents { after }).run().await? {
             CallOutcome::Unchanged => Ok((after, Vec::new())),
-            CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
+            CallOutcome::Answer(QueryResult::Events { position, events }) => Ok((Some(position), events)),
             _ => Err(unexpected()),
         }
     }
@@ -371,7 +370,7 @@ impl PartitionWatch {
     fn states(&mut self, news: PartitionNews) -> Result<Vec<KeyState>, Error> {
         match news {
             PartitionNews::Interrupted | PartitionNews::Waited(CallOutcome::Unchanged) => Ok(Vec::new()),
-            PartitionNews::Waited(CallOutcome::Answer(Answer::Changes { position, changes })) => {
+            PartitionNews::Waited(CallOutcome::Answer(QueryResult::Changes { position, changes })) => {
                 // A long answer lacks the elements of collections, but a list has them.
                 let changes = changes.filter(|all| !all.iter().flat_map(|(_, it)| it).any(Entry::is_brief));
                 self.position = Some(position);
@@ -420,7 +419,7 @@ mod tests {
         let known = ["a", "b", "c", "d"].map(|key| (Vec::from(key), Version(1))).into();
         let mut part = PartitionWatch { known, ..PartitionWatch::default() };
         let changes = Some(vec![(KeyBytes::from("b"), Some(hash(Some(900))))]);
-        let answer = Answer::Changes { position: Position { term: 1, index: 2 }, changes };
+        let answer = QueryResult::Changes { position: Position { term: 1, index: 2 }, changes };
         assert_eq!(part.states(PartitionNews::Waited(CallOutcome::Answer(answer))), Ok(Vec::new()));
         assert_eq!(part.unlisted, Some(Rest::default()));
         for (listed, more, gone) in [("b", true, "a"), ("c", false, "d")] {

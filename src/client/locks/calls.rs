@@ -10,9 +10,8 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, InternalClient, ttl_ms, version};
 use crate::routing::call::unexpected;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
-use roundtable_state_machine::{Answer, LockMode, LockView, MAX_LISTED, Operation, Query, Reply};
+use roundtable_state_machine::{LockMode, LockView, MAX_LISTED, Operation, Query, QueryResult, Reply};
 
 /// # Locks, elections and registered keys
 impl Client {
@@ -97,7 +96,7 @@ impl Client {
     pub async fn lock_state<N>(&self, name: impl IntoBytes<N>) -> Result<Option<LockView>, Error> {
         let query = Query::Lock { name: bytes_of(name) };
         match self.internal().read(query).await? {
-            Answer::Lock(view) => Ok(view),
+            QueryResult::Lock(view) => Ok(view),
             _ => Err(unexpected()),
         }
     }
@@ -108,7 +107,7 @@ impl Client {
         self.clone().list_named(
             |after| Query::Locks { after, limit: MAX_LISTED },
             |answer| match answer {
-                Answer::Locks { locks, more } => Some((locks, more)),
+                QueryResult::Locks { locks, more } => Some((locks, more)),
                 _ => None,
             },
         )

@@ -76,7 +76,7 @@ impl Client {
             let lease_ms = ttl_ms(lease);
             let place_ms = short_ms(QUEUE_LEASE);
             let wait_ms = Some(short_ms(wait));
-            let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
+            let contend = Operation::AcquireQueued { name, claim, mode, lease_ms, place_ms, wait_ms, note };
             let reply = self.internal().write(contend).await?;
             match reply {
                 // The answer to an earlier attempt can be old.

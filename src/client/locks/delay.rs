@@ -6,9 +6,8 @@ use super::DEFAULT_LEASE;
 use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::PartitionRef;
-use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
-use roundtable_state_machine::{Answer, MIN_LOCK_DELAY_MS, Operation, Query};
+use roundtable_state_machine::{MIN_LOCK_DELAY_MS, Operation, Query, QueryResult};
 
 /// Why a lock without a holder is not granted.
 pub const LOCK_DELAY: &str = "after a recovery or restore, locks wait until earlier leases have ended";
@@ -47,7 +46,7 @@ impl Client {
         let client = &self.with_deadline(self.internal().deadline().min(ASK_LIMIT));
         let answers = partition.in_parts(|part| client.internal().read_at(part, Query::LockDelay)).await?;
         answers.into_iter().try_fold(Duration::ZERO, |longest, answer| match answer {
-            Answer::LockDelay { left_ms } => Ok(longest.max(Duration::from_millis(left_ms))),
+            QueryResult::LockDelay { left_ms } => Ok(longest.max(Duration::from_millis(left_ms))),
             _ => Err(unexpected()),
         })
     }

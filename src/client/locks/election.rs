@@ -6,12 +6,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{Stream, TryStreamExt as _, stream};
 
-use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
+use super::{Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
 use crate::handle::InternalClient;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_net::Rpc;
-use roundtable_state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
+use roundtable_state_machine::{LockMode, LockView, Operation, Query, QueryResult, Reply, Watch};
 
 /// An election, created by [`Client::election`], which has an example.
 pub struct Election {
@@ -93,7 +92,7 @@ impl InternalClient<'_> {
                         client.wait_until(&Watch::Lock { name: name.clone(), seen }).await
                     }
                 };
-                let Answer::Lock(view) = answer? else { return Err(unexpected()) };
+                let QueryResult::Lock(view) = answer? else { return Err(unexpected()) };
                 let seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
                 Ok(Some((view, (client, name, seen))))
             },

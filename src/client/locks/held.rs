@@ -9,7 +9,6 @@ use crate::transactions::{Attempt, LockGrant, Transaction, TransactionError};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
-use roundtable_net::Rpc;
 use roundtable_state_machine::logged::{Change, Condition};
 use roundtable_state_machine::{Entry, Operation, Part, Reply, Transacted};
 use roundtable_wire::Consistency;

@@ -16,9 +16,9 @@ mod claim;
 mod delay;
 mod election;
 mod held;
-mod keeper;
 mod registration;
 mod releases;
+mod renewer;
 mod semaphore;
 #[cfg(test)]
 mod tests;
@@ -39,18 +39,16 @@ pub use semaphore::{RwLock, Semaphore};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::outage::OutageNotice;
 use crate::handle::{Client, Error, Outcome, ttl_ms};
-use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
-pub(super) use keeper::Keeper;
-use keeper::LeaseView;
 pub(super) use releases::{Releases, TrackedRelease};
+pub(super) use renewer::LeaseRenewer;
+use renewer::LeaseView;
 use roundtable_core::id::{FencingToken, SwarmId};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_state_machine::{
-    Answer, Claim, ClaimState, LockMode, MAX_CLAIMS, MAX_DEADLINE, MAX_WAITERS, Operation, Reply, Watch,
+    Claim, ClaimState, LockMode, MAX_CLAIMS, MAX_DEADLINE, MAX_WAITERS, Operation, QueryResult, Reply, Watch,
 };
 use tracing::warn;
 
@@ -438,7 +436,7 @@ impl LockSession {
         let claim = self.claim;
         let lease_ms = ttl_ms(self.lease);
         let place_ms = short_ms(MAX_QUEUE_LEASE);
-        let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
+        let contend = Operation::AcquireQueued { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
         Some(Box::pin(client.internal().write(contend)).await)
     }
 
@@ -463,7 +461,7 @@ impl LockSession {
                 () = tokio::time::sleep(remaining) => continue,
             };
             match told {
-                Ok(CallOutcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
+                Ok(CallOutcome::Answer(QueryResult::Claim(state @ ClaimState::Held { token }))) => {
                     if self.client.shared.keeper.granted(
                         self.claim.number,
                         token,
@@ -477,7 +475,7 @@ impl LockSession {
                     return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
                 }
                 // After such an error, the next request reports it.
-                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone)))
+                Ok(CallOutcome::Answer(QueryResult::Claim(ClaimState::Gone)))
                 | Err(Error::Closed | Error::Revoked) => return ClaimState::Gone,
                 // The partition replicates the queue, so a new leader knows the position while it is renewed.
                 Ok(_) => {}

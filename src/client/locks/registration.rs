@@ -14,7 +14,6 @@ use super::{DEFAULT_LEASE, LockSession, Subject};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, ttl_ms, version};
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::sync::lock;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_state_machine::{MAX_CLAIMS, Operation, RegisterIf, Reply, Watch};
 

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{AnyRpc, Client, LockError, LockGuard, LockTerms, take_another};
+use super::{Client, LockError, LockGuard, LockTerms, take_another};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use roundtable_net::Rpc;
 use roundtable_state_machine::LockMode;
 
 /// A limited number of permits in the whole swarm, created by [`Client::semaphore`], which has an example.

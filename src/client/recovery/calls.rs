@@ -6,7 +6,6 @@ use std::fmt;
 use super::{Action, Findings, Outage, Progress, Recovery, RecoveryError};
 use crate::handle::Client;
 use roundtable_core::id::PartitionId;
-use roundtable_net::Rpc;
 
 /// # For operators
 impl Client {

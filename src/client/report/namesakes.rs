@@ -2,7 +2,7 @@
 
 use super::view::plain_address;
 use roundtable_core::id::SwarmId;
-use roundtable_net::rendezvous::{Namesakes, Registration};
+use roundtable_net::rendezvous::{Registration, SameNameSwarms};
 
 /// The swarm `found` has responded to the ticket of the swarm `wanted`, and is no copy of it.
 pub fn stranger(wanted: SwarmId, found: SwarmId) -> String {
@@ -13,7 +13,7 @@ pub fn stranger(wanted: SwarmId, found: SwarmId) -> String {
 }
 
 /// Two swarms on one machine have different secrets, and so never meet.
-pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
+pub fn text(SameNameSwarms { made_up, other }: SameNameSwarms<'_>) -> String {
     let located = |(swarm, node): (SwarmId, &Registration)| {
         format!("{swarm}{}", node.addresses.first().map_or_default(|it| format!(" at {}", plain_address(it))))
     };
@@ -28,7 +28,7 @@ pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
 }
 
 /// What to do. It names neither swarm, because only the user knows which one matters. The step that saves data comes first.
-pub fn advice(_: Namesakes<'_>) -> String {
+pub fn advice(_: SameNameSwarms<'_>) -> String {
     "If they are meant to be one, choose which to give up, and stop writing to it. In a shell without ROUNDTABLE_SECRET, \
      save it with \
      `roundtable backup FILE --swarm id:ITS_ID`, and copy its keys with \

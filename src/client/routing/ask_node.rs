@@ -23,9 +23,9 @@ pub(crate) async fn ask<A: Listed>(
     client: &Client,
     to: Option<NodeId>,
     request: A,
-) -> Result<A::Answer, Error> {
+) -> Result<A::Output, Error> {
     let Client { shared: client, options, .. } = client;
-    let response = NodeCall {
+    let response = PendingCall {
         client,
         options,
         to,
@@ -38,7 +38,7 @@ pub(crate) async fn ask<A: Listed>(
 }
 
 /// The state of one request to a node.
-struct NodeCall<'a> {
+struct PendingCall<'a> {
     client: &'a ClientState,
     options: &'a CallOptions,
     to: Option<NodeId>,
@@ -48,7 +48,7 @@ struct NodeCall<'a> {
     retries: Retries,
 }
 
-impl<'a> NodeCall<'a> {
+impl<'a> PendingCall<'a> {
     /// The future is boxed, so that it is compiled once for all types of requests.
     fn run(mut self) -> Boxed<'a, Result<Response, Error>> {
         boxed(async move { unconstrained_after_yield(pin!(self.run_attempts())).await })

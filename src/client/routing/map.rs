@@ -12,7 +12,7 @@ use crate::handle::{Client, Error};
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_ring::{Division, Growth, RingPosition, Span};
-use roundtable_state_machine::{Answer, KeyBytes, Query};
+use roundtable_state_machine::{KeyBytes, Query, QueryResult};
 use roundtable_wire::SwarmView;
 
 /// A partition of a given swarm, at one depth.
@@ -116,7 +116,7 @@ impl Map {
 pub(crate) type Page<T> = (Vec<(Vec<u8>, T)>, bool);
 
 /// Takes a page from a response.
-pub(crate) type ReadPage<T> = fn(Answer) -> Option<(Vec<(KeyBytes, T)>, bool)>;
+pub(crate) type ReadPage<T> = fn(QueryResult) -> Option<(Vec<(KeyBytes, T)>, bool)>;
 
 impl PartitionRef {
     /// Runs `work` for the partition or, if that finds it split, for each of its parts.

@@ -43,9 +43,9 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::Rpc;
-use roundtable_state_machine::{Answer, Query};
+use roundtable_state_machine::{Query, QueryResult};
 use roundtable_wire::{
-    Consistency, Descent, GetLineage, Listed as _, MemberView, Refusal, Request, Response,
+    Ancestry, Consistency, GetLineage, Listed as _, MemberView, Refusal, Request, Response,
 };
 use tracing::warn;
 
@@ -124,7 +124,7 @@ impl OwnSwarm {
             return true;
         }
         let contents = query_first_partition(other, Query::Contents, rpc).await;
-        let succeeds = matches!(contents, Some(Answer::Contents { import: Some(import), .. }) if import.continues(own.swarm));
+        let succeeds = matches!(contents, Some(QueryResult::Contents { import: Some(import), .. }) if import.continues(own.swarm));
         let mut seen = lock(&self.0);
         if seen.view.as_ref().is_some_and(|latest| !Arc::ptr_eq(latest, &own)) {
             // Another call has got a view meanwhile.
@@ -157,11 +157,11 @@ impl OwnSwarm {
             // Another call has got a view meanwhile.
             return false;
         }
-        if descent == Some(Descent::Stranger) {
+        if descent == Some(Ancestry::Stranger) {
             seen.stranger = Some(other.swarm);
             seen.replaced_at.get_or_insert(now);
         }
-        descent.is_some_and(|descent| descent != Descent::Stranger)
+        descent.is_some_and(|descent| descent != Ancestry::Stranger)
     }
 }
 
@@ -171,7 +171,7 @@ pub async fn descent_at(
     node: NodeId,
     swarm: SwarmId,
     wanted: &BTreeSet<SwarmId>,
-) -> Option<Descent> {
+) -> Option<Ancestry> {
     let lineage = match rpc.call(node, GetLineage.into(), CONTENTS_TIMEOUT).await.ok()? {
         Response::Refused(Refusal::Unfinished) => None,
         response => GetLineage::answer_in(response)?,
@@ -190,7 +190,7 @@ fn possible_survivors(own: &Map, copy: &Map) -> Vec<MemberView> {
 }
 
 /// Queries the first partition of a swarm.
-async fn query_first_partition(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
+async fn query_first_partition(other: &Map, query: Query, rpc: &AnyRpc) -> Option<QueryResult> {
     let (swarm, partition) = other.partitions().next()?.named();
     let consistency = Consistency::Linearizable;
     let request = Request::Read { swarm, partition, consistency, query, forwarded: false };

@@ -16,7 +16,7 @@ use super::any_rpc::AnyRpc;
 use super::map::{Map, PartitionRef};
 use super::own_swarm::OwnSwarm;
 use crate::handle::Clock;
-use crate::locks::Keeper;
+use crate::locks::LeaseRenewer;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::member::MemberState;
 use roundtable_core::mutation::{Mutation, planted};
@@ -59,7 +59,7 @@ pub(crate) struct Router {
     pub(crate) rng: Mutex<StdRng>,
     pub(crate) own: OwnSwarm,
     /// The task that renews the client's locks. They are lost when the client follows another swarm.
-    keeper: Arc<Keeper>,
+    keeper: Arc<LeaseRenewer>,
     routes: Mutex<RouteCache>,
     /// Held while a view is requested: one request at a time.
     refreshing: tokio::sync::Mutex<()>,
@@ -155,7 +155,7 @@ pub(crate) enum NextNode {
 }
 
 impl Router {
-    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng, keeper: Arc<Keeper>) -> Self {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng, keeper: Arc<LeaseRenewer>) -> Self {
         Self {
             rpc,
             clock,

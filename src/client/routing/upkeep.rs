@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
-use crate::handle::{Client, ClientState, InternalClient};
+use crate::handle::{ClientState, InternalClient};
 use roundtable_net::Rpc;
 use roundtable_wire::{ListMembers, NodeResponse, Response};
 

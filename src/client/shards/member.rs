@@ -31,8 +31,8 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::Rpc as _;
 use roundtable_net::future::{Boxed, boxed};
-use roundtable_state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
 use roundtable_state_machine::{LimitError, LockView};
+use roundtable_state_machine::{MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, QueryResult, Watch};
 use tracing::warn;
 
 /// The default of [`Serve::handover`].
@@ -470,7 +470,7 @@ impl Member {
                 let version = seen.borrow().as_ref().map(|lock| lock.version);
                 let change = Watch::Lock { name: self.pool.members_lock(), seen: version };
                 match self.pool.client.wait_until(&change).await {
-                    Ok(Answer::Lock(lock)) => {
+                    Ok(QueryResult::Lock(lock)) => {
                         let pause = look_pause(lock.as_ref().map_or(0, |lock| lock.holders.len()));
                         seen.send_replace(lock);
                         OptionFuture::from(pause.map(sleep)).await;

@@ -50,7 +50,6 @@ pub use status::PoolMember;
 use crate::handle::Client;
 use crate::locks::LockError;
 use pool::Pool;
-use roundtable_net::Rpc;
 use roundtable_net::future::{boxed, try_join_all};
 use rules::millis;
 

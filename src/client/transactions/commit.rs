@@ -21,8 +21,8 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_net::future::{ALL_AT_ONCE, Yielder, boxed, finish_anyway, join_all};
 use roundtable_ring::Span;
 use roundtable_state_machine::{
-    Abort, Answer, Condition, HomeClock, Key, LimitError, MAX_TRANSACTION_KEYS, Operation, Part,
-    PartitionTime, Query, Reply, Transacted, TransactionId, logged,
+    Abort, Condition, HomeClock, Key, LimitError, MAX_TRANSACTION_KEYS, Operation, Part, PartitionTime,
+    Query, QueryResult, Reply, Transacted, TransactionId, logged,
 };
 
 /// A transaction may reach its home this long after the client's deadline, by its home's time, which the client can only
@@ -291,7 +291,8 @@ impl Client {
             fresh
         } else {
             let read_at = self.internal().now();
-            let Answer::HomeClock(clock) = self.internal().read_at(partition, Query::HomeClock).await? else {
+            let QueryResult::HomeClock(clock) = self.internal().read_at(partition, Query::HomeClock).await?
+            else {
                 return Err(unexpected());
             };
             lock(&self.shared.home_clocks).insert((swarm, home.id()), (read_at, clock));

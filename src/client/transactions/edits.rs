@@ -13,7 +13,7 @@ use roundtable_core::id::Version;
 use roundtable_core::sync::lock;
 use roundtable_state_machine::collection::{AnyEntry, Collection, Fault};
 use roundtable_state_machine::logged::{self, Kind};
-use roundtable_state_machine::{Answer, Edited, Edits, Key, Query};
+use roundtable_state_machine::{Edited, Edits, Key, Query, QueryResult};
 use roundtable_state_machine::{Entry, LimitError};
 
 /// A collection as one attempt sees it.
@@ -84,7 +84,7 @@ impl Attempt {
                 .internal()
                 .read(Query::GetIn { key: key.clone() })
                 .await?;
-            let Answer::Entry(entry) = read else { return Err(unexpected()) };
+            let QueryResult::Entry(entry) = read else { return Err(unexpected()) };
             lock(&self.keys).read.entry(key.name.clone()).or_insert(entry);
         }
         let (version, before) = {

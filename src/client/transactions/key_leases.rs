@@ -13,8 +13,8 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_net::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
 use roundtable_state_machine::{
-    Answer, KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, MAX_STAGED_KEYS,
-    PartitionMark, Watch,
+    KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, MAX_STAGED_KEYS,
+    PartitionMark, QueryResult, Watch,
 };
 
 /// Requests about key leases that are sent at the same time.
@@ -182,7 +182,7 @@ impl Client {
             .await
             .map_err(|_| Error::TimedOut)??
         {
-            CallOutcome::Answer(Answer::Lease { rank, mark }) => Ok((rank, mark)),
+            CallOutcome::Answer(QueryResult::Lease { rank, mark }) => Ok((rank, mark)),
             CallOutcome::Unchanged => Err(Error::TimedOut),
             _ => Err(unexpected()),
         }

@@ -26,13 +26,11 @@ pub use optimistic::Attempt;
 
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, Outcome, ttl_ms};
-use crate::routing::any_rpc::AnyRpc;
 use commit::check_size;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
 use roundtable_state_machine::collection::AnyEntry;
-use roundtable_state_machine::{Answer, Change, Condition, Key, logged};
+use roundtable_state_machine::{Change, Condition, Key, QueryResult, logged};
 use roundtable_state_machine::{Entry, Kind};
 
 /// Why a transaction changed nothing, or may have.
@@ -246,10 +244,12 @@ impl Transaction {
         let keys: Vec<_> = self.reads.iter().cloned().map(Key::from).collect();
         let found = client.internal().read_batch(&Vec::from_iter(&keys), true).await;
         let client = &client;
-        let read = |(key, found): (Key, Option<Answer>)| async move {
+        let read = |(key, found): (Key, Option<QueryResult>)| async move {
             let entry = match found {
                 // A batch shows collections in another form.
-                Some(Answer::Entry(entry)) if entry.as_ref().is_none_or(|it| it.kind == Kind::String) => {
+                Some(QueryResult::Entry(entry))
+                    if entry.as_ref().is_none_or(|it| it.kind == Kind::String) =>
+                {
                     entry
                 }
                 _ => client.get(key.name.clone()).await?,

@@ -9,10 +9,8 @@ use super::edits::EditedCollection;
 use super::{Basis, Change, Draft, Engine, LockGrant, TransactionError, check_size, draft_of, ttl_ms};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error};
-use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_net::Rpc;
 use roundtable_state_machine::collection::AnyEntry;
 use roundtable_state_machine::{Entry, Kind};
 

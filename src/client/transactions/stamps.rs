@@ -11,7 +11,7 @@ use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
 use roundtable_net::future::try_join_all;
-use roundtable_state_machine::{Answer, Condition, Key, Query, Stamp};
+use roundtable_state_machine::{Condition, Key, Query, QueryResult, Stamp};
 
 /// Keys in one query: a megabyte at most.
 const PAGE_KEYS: usize = 256;
@@ -44,7 +44,7 @@ impl Client {
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         let mut seen = BTreeMap::new();
         for (number, answer) in self.internal().read_batch(keys, false).await.into_iter().enumerate() {
-            if let Some(Answer::Stamps { term, stamps }) = answer
+            if let Some(QueryResult::Stamps { term, stamps }) = answer
                 && let [stamp] = stamps[..]
             {
                 seen.insert(number, (term, stamp));
@@ -59,7 +59,7 @@ impl Client {
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
             match self.internal().read_at(partition, Query::Stamps { keys }).await? {
-                Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
+                QueryResult::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
                     .into_iter()
                     .zip(stamps)
                     .map(|(number, stamp)| (number, (term, stamp)))

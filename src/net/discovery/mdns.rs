@@ -17,7 +17,7 @@ use libp2p::identity::Keypair;
 use libp2p::mdns;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::book::PeerCounts;
+use super::address_book::PeerCounts;
 use super::instance::Instance;
 use crate::date::until_next;
 use crate::identity::node;

@@ -8,8 +8,8 @@
 //!   `redial` report what its dials have found.
 //! - `announce` chooses the addresses that this node tells others.
 
+pub(crate) mod address_book;
 pub(crate) mod announce;
-pub(crate) mod book;
 pub(crate) mod claims;
 mod given;
 pub(crate) mod instance;

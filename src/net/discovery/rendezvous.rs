@@ -240,7 +240,7 @@ fn later_members<'a>(
 /// Two swarms of one name on this machine that can't connect, because one has generated its own secret. Each has a
 /// member here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Namesakes<'a> {
+pub struct SameNameSwarms<'a> {
     /// The swarm whose secret was generated, and one of its members.
     pub made_up: (SwarmId, &'a Registration),
     /// The other swarm, and one of its members.
@@ -249,7 +249,7 @@ pub struct Namesakes<'a> {
 
 /// Finds the pairs of such swarms among the nodes of one swarm name. Two swarms whose secrets were both given are meant
 /// to be apart, and are no pair.
-pub fn namesakes(nodes: &[Registration]) -> Vec<Namesakes<'_>> {
+pub fn namesakes(nodes: &[Registration]) -> Vec<SameNameSwarms<'_>> {
     let mut swarms: BTreeMap<SwarmId, &Registration> = BTreeMap::new();
     for node in nodes {
         if let RegisteredStage::Member(swarm) = node.stage {
@@ -264,7 +264,7 @@ pub fn namesakes(nodes: &[Registration]) -> Vec<Namesakes<'_>> {
     let mut pairs = Vec::new();
     for (at, &made_up) in swarms.iter().enumerate().filter(|(_, (_, node))| node.is_secret_made_up) {
         let others = swarms[at + 1..].iter().filter(|(_, other)| !other.is_beside(made_up.1));
-        pairs.extend(others.map(|&other| Namesakes { made_up, other }));
+        pairs.extend(others.map(|&other| SameNameSwarms { made_up, other }));
     }
     pairs
 }

@@ -9,12 +9,12 @@ use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::{Instant, timeout};
 
-use super::{BLOCKED, Link, Rhythm};
+use super::{BLOCKED, HeartbeatConfig, Link};
 use crate::address::ip_of;
 use crate::auth::rejections::Objection;
 use crate::auth::{self, AuthError, LocalNode, Verdict};
 use crate::date::steady_date;
-use crate::discovery::book::{DialFailure, DialTarget};
+use crate::discovery::address_book::{DialFailure, DialTarget};
 use crate::identity::NO_PEER;
 use crate::transport::arrivals::{Arrival, REPLACED};
 use crate::transport::behaviour::Opened;
@@ -23,7 +23,7 @@ use crate::{NetEvent, NetState, Role, link};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
-use roundtable_wire::{Rival, RivalKind};
+use roundtable_wire::{ConflictKind, SwarmConflict};
 
 /// Time limit for opening the substreams of a new connection, and another one for its authentication.
 pub(crate) const AUTH_LIMIT: Duration = Duration::from_secs(10);
@@ -96,7 +96,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
     shared.inbound.link_up(&link.info());
     shared.dial_ended.notify_waiters();
     let end = {
-        let rhythm = Rhythm::new(shared.heartbeat, shared.us.role, peer.role, steady_date());
+        let rhythm = HeartbeatConfig::new(shared.heartbeat, shared.us.role, peer.role, steady_date());
         let mut running = std::pin::pin!(link::run(&link, requests, messages, &shared.inbound, rhythm));
         tokio::select! {
             reason = &mut running => reason,
@@ -168,13 +168,13 @@ async fn authenticate(
     if introduced.and_then(|peer| shared.rights_of(&peer, &list)) == Ok(Rights::Member) {
         let host = ip_of(&connection.address);
         let report_rival = |kind, host, prevails| {
-            shared.emit(NetEvent::Rival { peer: node, rival: Rival { kind, host, prevails } });
+            shared.emit(NetEvent::Rival { peer: node, rival: SwarmConflict { kind, host, prevails } });
         };
         match (ours, theirs) {
             (_, Verdict::Expelled) => shared.emit(NetEvent::Expelled),
-            (_, Verdict::Outdated) => report_rival(RivalKind::NewerSecret, host, true),
-            (_, Verdict::Duplicate) => report_rival(RivalKind::Twin(us.node), None, true),
-            (Verdict::Duplicate, _) => report_rival(RivalKind::Twin(node), host, false),
+            (_, Verdict::Outdated) => report_rival(ConflictKind::NewerSecret, host, true),
+            (_, Verdict::Duplicate) => report_rival(ConflictKind::Twin(us.node), None, true),
+            (Verdict::Duplicate, _) => report_rival(ConflictKind::Twin(node), host, false),
             _ => {}
         }
     }

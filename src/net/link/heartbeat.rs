@@ -34,7 +34,7 @@ impl Default for Heartbeat {
 /// A client must soon notice that its node is gone: it may wait for a lock. A node may have thousands of clients, and
 /// loses nothing if it notices late that one is gone.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Rhythm {
+pub(crate) struct HeartbeatConfig {
     /// Interval between two checks.
     pub(super) tick: Duration,
     /// Time until the first check. All links of all nodes whose clocks agree tick at the same time. So an idle node wakes
@@ -49,7 +49,7 @@ pub(crate) struct Rhythm {
     pub(super) unread_limit: Duration,
 }
 
-impl Rhythm {
+impl HeartbeatConfig {
     /// For a link that begins at `date`.
     pub(crate) fn new(heartbeat: Heartbeat, us: Role, them: Role, date: Duration) -> Self {
         let Heartbeat { interval, limit } = heartbeat;
@@ -72,7 +72,7 @@ impl Rhythm {
 /// The heartbeats of one end of a link.
 #[derive(Debug)]
 pub(super) struct Pulse {
-    rhythm: Rhythm,
+    rhythm: HeartbeatConfig,
     reads: StallTimer,
     writes: u64,
     /// Ticks since the last write.
@@ -82,7 +82,7 @@ pub(super) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) fn new(rhythm: Rhythm) -> Self {
+    pub(super) fn new(rhythm: HeartbeatConfig) -> Self {
         Self { rhythm, reads: StallTimer::default(), writes: 0, quiet: 0, watches: true }
     }
 

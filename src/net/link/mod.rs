@@ -43,7 +43,7 @@ use batching::stand_back;
 use bulk::Flow;
 use frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
 pub use heartbeat::Heartbeat;
-use heartbeat::{Pulse, Rhythm, StallTimer, UNWATCHED};
+use heartbeat::{HeartbeatConfig, Pulse, StallTimer, UNWATCHED};
 use outbox::{Outbox, PushError, QueueBudget, Sink};
 use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
@@ -560,7 +560,7 @@ pub(crate) async fn run<S>(
     requests: S,
     messages: S,
     inbound: &Arc<dyn Inbound>,
-    rhythm: Rhythm,
+    rhythm: HeartbeatConfig,
 ) -> String
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -597,8 +597,8 @@ enum End {
 
 type Tasks = JoinSet<(Channel, End)>;
 
-async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> End {
-    let Rhythm { tick, first_tick, unread_limit, .. } = rhythm;
+async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: HeartbeatConfig) -> End {
+    let HeartbeatConfig { tick, first_tick, unread_limit, .. } = rhythm;
     let mut ticks = tokio::time::interval_at(Instant::now() + first_tick, tick);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut last_tick = Instant::now();
@@ -927,8 +927,8 @@ mod tests {
     }
 
     /// Its ticks fall between the whole seconds at which the tests look, whatever today's date is.
-    fn rhythm_with(them: Role) -> Rhythm {
-        Rhythm::new(Heartbeat::default(), Role::Member, them, Duration::from_millis(250))
+    fn rhythm_with(them: Role) -> HeartbeatConfig {
+        HeartbeatConfig::new(Heartbeat::default(), Role::Member, them, Duration::from_millis(250))
     }
 
     #[tokio::test(start_paused = true)]
@@ -1029,7 +1029,8 @@ mod tests {
     fn all_links_tick_at_the_same_time() {
         let tick = Duration::from_millis(500);
         for passed in [0, 1, 499, 500, 501, 1234].map(Duration::from_millis) {
-            let ahead = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member, passed).first_tick;
+            let ahead =
+                HeartbeatConfig::new(Heartbeat::default(), Role::Member, Role::Member, passed).first_tick;
             assert!(!ahead.is_zero() && ahead <= tick);
             assert_eq!((passed + ahead).as_nanos() % tick.as_nanos(), 0);
         }

@@ -9,7 +9,7 @@ use libp2p::{Multiaddr, noise};
 
 use super::DIAL_LIMIT;
 use crate::UnknownHost;
-use crate::discovery::book::DialFailure;
+use crate::discovery::address_book::DialFailure;
 
 /// The words for a process that is not of this swarm.
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::{Data, HeldData, SwarmFile};
+use super::{HeldData, NodeDirectory, SwarmFile};
 use crate::machine::reach::is_near;
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::data_dir::{DataError, FileError};
@@ -30,7 +30,7 @@ pub(crate) struct FormerSwarm {
     pub(crate) addresses: Vec<String>,
 }
 
-impl Data {
+impl NodeDirectory {
     /// From now on, a leave of this node is noted.
     pub(crate) fn note_leave_of(&mut self, me: NodeId) {
         self.noted_node = Some(me);

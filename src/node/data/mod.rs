@@ -14,7 +14,7 @@
 
 mod closing;
 mod former;
-mod kept;
+mod info;
 mod older;
 pub(crate) mod restoring;
 mod superseded;
@@ -33,8 +33,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(super) use former::FormerSwarm;
-pub use kept::KeptNode;
-pub(super) use kept::LastStart;
+pub use info::DataDirInfo;
+pub(super) use info::LastStart;
 
 use closing::CLOSE_TIMEOUT;
 use roundtable_client::backup::Header;
@@ -77,7 +77,7 @@ const MIN_FREE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A data directory, with the store of the node's swarm.
 #[derive(Debug)]
-pub(super) struct Data {
+pub(super) struct NodeDirectory {
     dir: DataDir,
     /// As the directory has it.
     level: Level,
@@ -164,7 +164,7 @@ impl SwarmFile {
 /// The contents of an opened directory.
 #[derive(Debug)]
 pub(super) struct OpenedData {
-    pub(super) data: Data,
+    pub(super) data: NodeDirectory,
     pub(super) identity: Identity,
     /// The swarm that the node is in.
     pub(super) swarm: Option<PreviousSwarm>,
@@ -179,7 +179,7 @@ pub(super) struct PreviousSwarm {
     pub(super) resume: Resume,
 }
 
-impl Data {
+impl NodeDirectory {
     /// Opens a directory and reads everything in it. Blocks. A full disk does not keep a node from returning to its
     /// swarm.
     pub(super) fn open(

@@ -7,7 +7,7 @@ use std::io;
 
 use futures::executor::block_on;
 
-use super::{Data, DataError, MIN_FREE_BYTES};
+use super::{DataError, MIN_FREE_BYTES, NodeDirectory};
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::data_dir::StoreError;
 use roundtable_core::id::{KeyRule, PartitionId, SwarmId};
@@ -16,7 +16,7 @@ use roundtable_state_machine::Translator;
 use roundtable_storage::{Event, Store};
 use roundtable_wire::raft::LogEntry;
 
-impl Data {
+impl NodeDirectory {
     /// Whether no later binary has run the swarm's logs.
     pub(super) fn is_of_protocol_6(&self, swarm: SwarmId) -> bool {
         swarm.key_rule() == KeyRule::WholeKey && !self.has_start()

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::Node;
-use crate::data::KeptNode;
+use crate::data::DataDirInfo;
 use roundtable_client::StartError;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::data_dir::DataError;
@@ -37,7 +37,7 @@ pub(crate) fn missing_backup(
     wanted: Option<u128>,
 ) -> Result<Option<u128>, StartError> {
     // If the directory can't be read, the start says why.
-    let Some((path, swarm)) = directory.and_then(|path| Some((path, KeptNode::read(path).ok()?.swarm?)))
+    let Some((path, swarm)) = directory.and_then(|path| Some((path, DataDirInfo::read(path).ok()?.swarm?)))
     else {
         return Ok(wanted);
     };

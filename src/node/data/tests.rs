@@ -11,15 +11,15 @@ const OURS: SwarmId = SwarmId(1);
 const NEXT: SwarmId = SwarmId(2);
 
 fn open(home: &TempDir) -> Result<OpenedData, DataError> {
-    Data::open(home.path(), StoreConfig::default(), |_| {})
+    NodeDirectory::open(home.path(), StoreConfig::default(), |_| {})
 }
 
-fn begin(data: &mut Data, swarm: SwarmId) {
+fn begin(data: &mut NodeDirectory, swarm: SwarmId) {
     data.begin("test", None, swarm, PartitionCount::new(1).unwrap(), Level::LATEST).unwrap();
 }
 
 /// Persists a replica's vote.
-async fn vote(data: &mut Data) {
+async fn vote(data: &mut NodeDirectory) {
     let (partition, replica) = (PartitionId(0), ReplicaId(1));
     let state = HardState { term: 5, vote: 1, commit: 0 };
     data.persist(1, vec![Write::HardState { partition, replica, state }]);

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::data::Data;
+use crate::data::NodeDirectory;
 use crate::data::restoring;
 use crate::machine::ending::Holder;
 use crate::machine::reach::Reach;
@@ -117,7 +117,7 @@ impl Node {
             tasks.spawn(boxed(obstacles::watch(search, parts.rpc.clone(), signals, events)));
         }
         let is_durable = parts.runtime.data().is_some();
-        let holding = parts.runtime.data().map_or_default(Data::holding);
+        let holding = parts.runtime.data().map_or_default(NodeDirectory::holding);
         let holder = Holder {
             directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
             ports: parts.rpc.net.listen_addresses().iter().filter_map(|address| port_in(address)).collect(),

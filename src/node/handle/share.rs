@@ -12,7 +12,7 @@ use crate::Node;
 use roundtable_client::Client;
 use roundtable_client::health::lag::Marks;
 use roundtable_client::health::ready::own_readiness;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::layout::Layout;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_ring::Ring;
@@ -35,7 +35,7 @@ impl Node {
         let client = self.client();
         self.until(|| async {
             let Ok(view) = client.view().await else { return false };
-            Checkup::look(&client, view, Purpose::Replication).await.health().node.at_once() > 0
+            HealthReport::look(&client, view, HealthScope::Replication).await.health().node.at_once() > 0
         })
         .await
     }

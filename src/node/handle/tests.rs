@@ -1,6 +1,6 @@
 //! No type of a node shows a secret in a log.
 
-use crate::data::{KeptNode, LastStart};
+use crate::data::{DataDirInfo, LastStart};
 use crate::{Node, Reach};
 use roundtable_client::Connection;
 use roundtable_core::hidden::Hidden;
@@ -22,7 +22,7 @@ fn debug_shows_no_secret() {
         machine: None,
     });
     let joined = vec![Hidden(ticket())];
-    assert_hidden(&KeptNode { secret: Some(SECRET), joined, ..KeptNode::default() });
+    assert_hidden(&DataDirInfo { secret: Some(SECRET), joined, ..DataDirInfo::default() });
     assert_hidden(&Registration {
         swarm: "default".to_owned(),
         node: "node".to_owned(),

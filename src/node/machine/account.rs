@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::data::KeptNode;
+use crate::data::DataDirInfo;
 use crate::machine;
 use roundtable_core::os;
 use roundtable_net::rendezvous::Registration;
@@ -54,13 +54,14 @@ pub fn links(state: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// The directories of this user's nodes on this machine that are in a swarm. What can't be read is left out.
-pub fn data_directories() -> Vec<(PathBuf, KeptNode)> {
+pub fn data_directories() -> Vec<(PathBuf, DataDirInfo)> {
     let Some(state) = state_directory() else { return Vec::new() };
     let linked = links(&state).filter_map(|link| os::linked(&link));
     let paths: BTreeSet<PathBuf> = nodes_in(&state).chain(linked).collect();
     let machine = machine::id();
-    let is_here = |node: &KeptNode| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
-    let nodes = paths.into_iter().filter_map(|path| KeptNode::read(&path).ok().map(|node| (path, node)));
+    let is_here =
+        |node: &DataDirInfo| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
+    let nodes = paths.into_iter().filter_map(|path| DataDirInfo::read(&path).ok().map(|node| (path, node)));
     nodes.filter(|(_, node)| node.swarm.is_some() && is_here(node)).collect()
 }
 
@@ -76,7 +77,7 @@ pub(crate) fn without_tests(mut nodes: Vec<Registration>, apart: Option<&Path>) 
 }
 
 /// Whether a directory has the data of a namesake from before the swarm that this node has begun here.
-fn precedes(kept: &KeptNode, node: &Registration) -> bool {
+fn precedes(kept: &DataDirInfo, node: &Registration) -> bool {
     let on_disk = node.member_of().filter(|swarm| !swarm.seems_in_memory());
     let is_earlier = kept.swarm.is_some_and(|kept| on_disk.is_none_or(|swarm| kept.date() < swarm.date()));
     let is_namesake = kept.swarm_name == node.swarm && !node.is_of(kept.secret.as_ref());
@@ -93,11 +94,11 @@ mod tests {
     #[test]
     fn only_a_later_namesake_that_began_here_may_be_a_test() {
         let born = |second: u64| SwarmId::new(1 << 100).dated(second * 1000);
-        let kept = KeptNode {
+        let kept = DataDirInfo {
             swarm: Some(born(5)),
             swarm_name: "shop".to_owned(),
             secret: Some(Secret::random()),
-            ..KeptNode::default()
+            ..DataDirInfo::default()
         };
         let node = |name: &str, swarm, is_invited| {
             let fields = serde_json::json!({"swarm": name, "node": "", "addresses": []});
@@ -109,6 +110,6 @@ mod tests {
         assert!(!precedes(&kept, &node("shop", born(4), false)));
         assert!(!precedes(&kept, &node("shop", born(6), true)));
         assert!(!precedes(&kept, &node("staging", born(6), false)));
-        assert!(!precedes(&KeptNode { secret: None, ..kept }, &node("shop", born(6), false)));
+        assert!(!precedes(&DataDirInfo { secret: None, ..kept }, &node("shop", born(6), false)));
     }
 }

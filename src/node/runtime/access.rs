@@ -84,7 +84,7 @@ impl Runtime {
         match request {
             AccessRequest::Tickets => respond.send(Response::Access(AccessResponse::Tickets(list.grants()))),
             AccessRequest::Save => respond.send(Response::Access(AccessResponse::Saved(list.saved()))),
-            AccessRequest::Merge(theirs) if self.core.shares_swarm_with(caller) != Some(true) => {
+            AccessRequest::Merge(theirs) if self.protocol.shares_swarm_with(caller) != Some(true) => {
                 self.access.waiting.retain(|node, _| self.net.is_linked(*node));
                 if self.access.waiting.len() >= MAX_UNANSWERED {
                     return respond.send(Response::Refused(Refusal::Overloaded));
@@ -125,7 +125,7 @@ impl Runtime {
 
     /// The present members, and the absent ones that hold data.
     fn members(&self) -> Result<BTreeSet<NodeId>, Refusal> {
-        let known = self.core.view(self.clock.now())?.members.into_iter();
+        let known = self.protocol.view(self.clock.now())?.members.into_iter();
         let counts =
             |it: &MemberView| it.state.is_present() || it.state == MemberState::Dead && it.holds_data();
         Ok(known.filter(counts).map(|member| member.node).collect())
@@ -145,15 +145,16 @@ impl Runtime {
                 list.rotate(members.clone(), expel, Clock::unix_ms(), rand::random()).map_err(refusal)?;
             }
         }
-        members.retain(|node| !list.is_expelled(*node) && self.core.shares_swarm_with(*node) != Some(false));
+        members
+            .retain(|node| !list.is_expelled(*node) && self.protocol.shares_swarm_with(*node) != Some(false));
         Ok(members)
     }
 
     /// Takes the secret of another swarm, and says so, unless the node has had a swarm.
     pub(super) fn take_secret(&mut self, secret: Secret, done: oneshot::Sender<()>) {
-        if self.core.swarm_id().is_none() && self.signals.entered.borrow().is_none() {
+        if self.protocol.swarm_id().is_none() && self.signals.entered.borrow().is_none() {
             self.net.replace_secret(secret, None);
-            self.core.set_ticket(self.ticket());
+            self.protocol.set_ticket(self.ticket());
             // The node may be ending.
             let _ = done.send(());
         }
@@ -166,12 +167,12 @@ impl Runtime {
         still_answered: Option<NodeId>,
     ) -> impl Future<Output = ()> + use<> {
         let saved = self.data.as_mut().and_then(|data| data.keep_access(&list));
-        self.core.set_expelled(list.expelled());
+        self.protocol.set_expelled(list.expelled());
         if let Some(old) = self.net.access_list().filter(|old| **old != list) {
             let is_rotated = old.secret() != list.secret();
             self.net.set_access(list, still_answered);
             if is_rotated {
-                self.core.set_ticket(self.ticket());
+                self.protocol.set_ticket(self.ticket());
                 self.event(NodeEvent::SecretChanged);
             }
             for node in Rpc::linked(&self.net) {
@@ -195,7 +196,7 @@ impl Runtime {
     }
 
     fn tell_changes(&mut self, node: NodeId) {
-        if self.core.shares_swarm_with(node) == Some(true)
+        if self.protocol.shares_swarm_with(node) == Some(true)
             && self.net.access_list().is_some_and(|list| !list.is_blank())
         {
             self.access.telling.retain(|_, task| task.try_join_next().is_none());

@@ -92,7 +92,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
             Query::Lock { .. } | Query::Claim(_) => RequestKind::Lock,
             _ => RequestKind::Other,
         },
-        Request::Glance { with_values, .. } => {
+        Request::ReadBatch { with_values, .. } => {
             if *with_values {
                 RequestKind::Get
             } else {

@@ -24,7 +24,7 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use roundtable_protocol::WarningLimiter;
 use roundtable_state_machine::MAX_DEADLINE;
-use roundtable_wire::{Message, Refusal, Renewed, Request, Response, Rival};
+use roundtable_wire::{Message, Refusal, Renewed, Request, Response, SwarmConflict};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -64,9 +64,9 @@ pub(crate) enum Input {
     /// Another swarm has said whether it was restored from a backup of this one.
     Origin { theirs: SwarmId, is_copy: bool, host: Option<std::net::IpAddr> },
     /// Whether another swarm continues the swarm of the node's ticket.
-    Descent { swarm: SwarmId, descent: roundtable_wire::Descent },
+    Ancestry { swarm: SwarmId, descent: roundtable_wire::Ancestry },
     /// Another process has the id of this node.
-    Twin(Rival),
+    Twin(SwarmConflict),
     /// Leave the swarm.
     Leave,
     /// Hand over leaderships, and report when that is done.

@@ -40,7 +40,7 @@ impl Runtime {
             NodeEvent::Dissolved { from, .. } => self.lineage.own = self.lineage.own.passed_on(from),
             NodeEvent::Looking => self.lineage.own = Lineage::default(),
             NodeEvent::Created(swarm) => {
-                self.lineage.own.merge(&Lineage::of_new_swarm(self.core.level()));
+                self.lineage.own.merge(&Lineage::of_new_swarm(self.protocol.level()));
                 self.save_lineage(swarm);
             }
             NodeEvent::Joined(swarm) => self.save_lineage(swarm),
@@ -49,15 +49,15 @@ impl Runtime {
     }
 
     pub(super) fn lineage_response(&self) -> Response {
-        if self.core.joined_swarm().is_none() {
+        if self.protocol.joined_swarm().is_none() {
             return Response::Refused(Refusal::NotServing);
         }
-        let lineage = self.core.level().records_ancestors().then(|| self.lineage.own.clone());
+        let lineage = self.protocol.level().records_ancestors().then(|| self.lineage.own.clone());
         Response::Node(NodeResponse::GetLineage(lineage))
     }
 
     pub(super) fn add_lineage(&mut self, AddLineage { swarm, lineage }: &AddLineage) -> Response {
-        let Some(ours) = self.core.swarm_id().filter(|ours| ours.is_among([swarm])) else {
+        let Some(ours) = self.protocol.swarm_id().filter(|ours| ours.is_among([swarm])) else {
             return Response::Refused(Refusal::OtherSwarm);
         };
         if self.lineage.own.merge(lineage) {
@@ -78,8 +78,8 @@ impl Runtime {
 
     /// Sends a linked member the lineage in the background.
     pub(super) fn share_lineage(&mut self, node: NodeId) {
-        if let Some(swarm) = self.core.swarm_id()
-            && self.core.shares_swarm_with(node) == Some(true)
+        if let Some(swarm) = self.protocol.swarm_id()
+            && self.protocol.shares_swarm_with(node) == Some(true)
             && self.lineage.own != Lineage::default()
         {
             self.lineage.telling.retain(|_, task| task.try_join_next().is_none());
@@ -96,7 +96,7 @@ impl Runtime {
         self.errands.spawn(boxed(async move {
             if let Some(descent) = descent_at(&net, node, swarm, &wanted).await {
                 // The node may have ended.
-                drop(inputs.send(Input::Descent { swarm, descent }).await);
+                drop(inputs.send(Input::Ancestry { swarm, descent }).await);
             }
         }));
     }

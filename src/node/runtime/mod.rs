@@ -1,4 +1,4 @@
-//! The task that owns a node's [`Core`] and does its I/O.
+//! The task that owns a node's [`Protocol`] and does its I/O.
 //!
 //! In each iteration, it takes everything that has arrived in its `inbox`, lets the core handle it, and carries out the
 //! core's outputs. Operations that wait run in tasks of their own.
@@ -36,7 +36,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::data::Data;
+use super::data::NodeDirectory;
 use super::runtime::counters::{Counted, Counters};
 use super::runtime::dissolve::{AttemptResult, DissolveAttempt};
 use super::runtime::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
@@ -54,12 +54,12 @@ use roundtable_net::Rpc as _;
 use roundtable_net::future::boxed;
 use roundtable_net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_protocol::disk_stalls::StallDetector;
-use roundtable_protocol::{Core, NodeEvent, Output, SealPurpose};
+use roundtable_protocol::{NodeEvent, Output, Protocol, SealPurpose};
 use roundtable_state_machine::LocalCopy;
-use roundtable_state_machine::{Answer, Operation, Query};
+use roundtable_state_machine::{Operation, Query, QueryResult};
 use roundtable_wire::{
     Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
-    Response, Rival, Status,
+    Response, Status, SwarmConflict,
 };
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
@@ -135,7 +135,7 @@ struct PendingRequest {
 
 /// The task of a node.
 pub(super) struct Runtime {
-    core: Core,
+    protocol: Protocol,
     clock: Clock,
     /// Name of the swarm.
     name: String,
@@ -147,7 +147,7 @@ pub(super) struct Runtime {
     /// The last administrative act in the log, and its time.
     last_act: Option<(String, Timestamp)>,
     /// The data directory, if the node has one.
-    data: Option<Data>,
+    data: Option<NodeDirectory>,
     disk: StallDetector,
     inbox: Inbox,
     batching: Batching,
@@ -175,7 +175,7 @@ pub(super) struct Runtime {
 
 impl Runtime {
     pub(super) fn new(
-        core: Core,
+        protocol: Protocol,
         name: String,
         inbox: Inbox,
         rpc: NodeRpc,
@@ -185,7 +185,7 @@ impl Runtime {
         let swarm = *signals.swarm.borrow();
         Self {
             swarm,
-            core,
+            protocol,
             clock: Clock,
             name,
             access: AccessTasks::default(),
@@ -216,12 +216,12 @@ impl Runtime {
     }
 
     /// Sets the data directory.
-    pub(super) fn with_data(mut self, data: Option<Data>) -> Self {
+    pub(super) fn with_data(mut self, data: Option<NodeDirectory>) -> Self {
         self.data = data;
         self
     }
 
-    pub(super) fn data(&self) -> Option<&Data> {
+    pub(super) fn data(&self) -> Option<&NodeDirectory> {
         self.data.as_ref()
     }
 
@@ -231,7 +231,7 @@ impl Runtime {
         // Other tasks wait for the end, whatever its cause.
         let _ended = self.signals.stop.clone().drop_guard();
         let served = self.serve().await.and_then(|()| {
-            self.core.save_commits(self.clock.now());
+            self.protocol.save_commits(self.clock.now());
             self.carry_out()
         });
         if let Err(reason) = served {
@@ -248,9 +248,9 @@ impl Runtime {
     /// Runs until told to stop. An error says why the disk failed.
     async fn serve(&mut self) -> Result<(), String> {
         if let Some(list) = self.net.access_list() {
-            self.core.set_expelled(list.expelled());
+            self.protocol.set_expelled(list.expelled());
         }
-        self.core.note_date(Clock::unix_ms(), self.clock.now());
+        self.protocol.note_date(Clock::unix_ms(), self.clock.now());
         let mut wakes = self.wakes();
         let mut inputs = Vec::with_capacity(MAX_INPUTS_AT_ONCE);
         let mut timer = TaskTimer::new(self.clock.now());
@@ -260,12 +260,12 @@ impl Runtime {
             self.carry_out()?;
             self.tend_pools();
             let now = self.clock.now();
-            let wait = self.core.next_deadline(now).since(now).min(MAX_PAUSE);
+            let wait = self.protocol.next_deadline(now).since(now).min(MAX_PAUSE);
             let (can_accept, wants) =
                 self.data.as_ref().map_or((true, false), |data| (data.can_accept(), data.wants()));
             let was_stalled = self.disk.is_stalled();
             let takes_in = self.disk.look(can_accept, now);
-            self.core.set_stalled(self.disk.is_stalled());
+            self.protocol.set_stalled(self.disk.is_stalled());
             // If the disk has just stalled or recovered, the core has outputs: don't wait.
             let wants = wants || was_stalled != self.disk.is_stalled();
             let wait = if wants { Duration::ZERO } else { wait.min(self.disk.timeout().unwrap_or(wait)) };
@@ -300,10 +300,10 @@ impl Runtime {
             self.notice_sleep().await;
             let now = self.handle_inputs(&mut inputs, takes_in);
             self.write_wanted_snapshot();
-            if self.core.next_deadline(now) <= now {
+            if self.protocol.next_deadline(now) <= now {
                 let now = self.clock.now();
-                self.core.note_date(Clock::unix_ms(), now);
-                self.core.handle_deadline(now);
+                self.protocol.note_date(Clock::unix_ms(), now);
+                self.protocol.handle_deadline(now);
             }
         }
     }
@@ -356,14 +356,14 @@ impl Runtime {
         }
         // All inputs have arrived by now, so a leader lease that holds now has held during each of their reads.
         let now = self.clock.now();
-        if let (count @ 1.., Some(swarm)) = (self.inbox.refusals.take(), self.core.serving()) {
+        if let (count @ 1.., Some(swarm)) = (self.inbox.refusals.take(), self.protocol.serving()) {
             swarm.admission_mut().note_refusals(count, now);
         }
         for input in inputs.drain(..) {
             self.handle(input, now);
         }
         for node in broken {
-            self.core.link_down(node, now);
+            self.protocol.link_down(node, now);
         }
         now
     }
@@ -376,9 +376,9 @@ impl Runtime {
             if let Some(level) = change.up {
                 let now = self.clock.now();
                 if change.down {
-                    self.core.link_down(node, now);
+                    self.protocol.link_down(node, now);
                 }
-                self.core.link_up(node, level, now);
+                self.protocol.link_up(node, level, now);
             } else {
                 broken.push(node);
             }
@@ -388,14 +388,14 @@ impl Runtime {
 
     /// Tells the protocol what is left of the log's reserve. Call it when the store has all batches.
     fn note_reserve(&mut self) {
-        if let (Some(data), Some(swarm)) = (&self.data, self.core.serving()) {
+        if let (Some(data), Some(swarm)) = (&self.data, self.protocol.serving()) {
             swarm.set_reserve(data.reserve_bytes());
         }
     }
 
     /// Wakes the callers that wait for the handover, if it is complete.
     fn report_handover(&mut self) {
-        if !self.handing_over.is_empty() && self.core.has_handed_over() {
+        if !self.handing_over.is_empty() && self.protocol.has_handed_over() {
             for done in self.handing_over.drain(..) {
                 // The caller may have given up.
                 let _ = done.send(());
@@ -406,9 +406,9 @@ impl Runtime {
     fn write_wanted_snapshot(&mut self) {
         let Some(data) = &mut self.data else { return };
         let Some(partition) = data.wanted() else { return };
-        match self.core.serving() {
+        match self.protocol.serving() {
             Some(swarm) if data.is_short_of_space() => swarm.save_snapshot(partition),
-            _ => self.core.persist_snapshot(partition),
+            _ => self.protocol.persist_snapshot(partition),
         }
     }
 
@@ -419,14 +419,14 @@ impl Runtime {
         match event {
             roundtable_storage::Event::Persisted(batch) => {
                 self.disk.note_written(*batch);
-                let longest_sync = self.data.as_ref().and_then(Data::take_longest_sync);
-                self.core.persisted(*batch, longest_sync, self.clock.now());
-                let log_growth = self.data.as_ref().map_or(0, Data::log_growth_bytes);
+                let longest_sync = self.data.as_ref().and_then(NodeDirectory::take_longest_sync);
+                self.protocol.persisted(*batch, longest_sync, self.clock.now());
+                let log_growth = self.data.as_ref().map_or(0, NodeDirectory::log_growth_bytes);
                 self.rpc.services.blocks.store().set_log_growth(log_growth);
             }
-            roundtable_storage::Event::Saved(id) => self.core.saved(*id, self.clock.now()),
-            roundtable_storage::Event::Full => self.core.set_full(true),
-            roundtable_storage::Event::NotFull => self.core.set_full(false),
+            roundtable_storage::Event::Saved(id) => self.protocol.saved(*id, self.clock.now()),
+            roundtable_storage::Event::Full => self.protocol.set_full(true),
+            roundtable_storage::Event::NotFull => self.protocol.set_full(false),
             roundtable_storage::Event::SnapshotNeeded(_) => {}
             roundtable_storage::Event::Failed(error) => return Err(error.to_string()),
         }
@@ -436,7 +436,7 @@ impl Runtime {
     fn handle(&mut self, input: Input, now: Timestamp) {
         match input {
             Input::Message { from, message, held } => {
-                self.core.message(from, message, now);
+                self.protocol.message(from, message, now);
                 drop(held);
             }
             Input::Request { respond, arrived, .. } if now.since(arrived) > MAX_HELD => {
@@ -447,32 +447,32 @@ impl Runtime {
                 drop(held);
             }
             Input::AttemptEnded { from, into, result } => match result {
-                AttemptResult::Dissolved { into } => self.core.attempt_ended(from, into, true, now),
-                AttemptResult::HoldsData if self.core.swarm_id() == Some(from) => {
-                    self.core.holds_data();
-                    self.core.attempt_ended(from, into, false, now);
+                AttemptResult::Dissolved { into } => self.protocol.attempt_ended(from, into, true, now),
+                AttemptResult::HoldsData if self.protocol.swarm_id() == Some(from) => {
+                    self.protocol.holds_data();
+                    self.protocol.attempt_ended(from, into, false, now);
                 }
                 AttemptResult::HoldsData => {}
-                AttemptResult::Failed => self.core.attempt_ended(from, into, false, now),
+                AttemptResult::Failed => self.protocol.attempt_ended(from, into, false, now),
             },
             Input::Relay { request, respond } => {
                 self.audit(&request.request, Some(request.to), &respond, now);
                 self.relays.spawn(boxed(request.pass_on(self.net.clone(), respond)));
                 while self.relays.try_join_next().is_some() {}
             }
-            Input::MayCreate(may_create) => self.core.set_may_create(may_create),
+            Input::MayCreate(may_create) => self.protocol.set_may_create(may_create),
             Input::TakeSecret(secret, done) => self.take_secret(secret, done),
             Input::HasDisk { node, is_durable } => {
-                if let Some(swarm) = self.core.serving() {
+                if let Some(swarm) = self.protocol.serving() {
                     swarm.note_disk_of(node, is_durable);
                 }
             }
-            Input::Origin { theirs, is_copy, host } => self.core.note_origin(theirs, is_copy, host, now),
-            Input::Descent { swarm, descent } => self.core.note_descent(swarm, descent),
-            Input::Twin(twin) => self.core.note_rival(twin, None, now),
-            Input::Leave => self.core.leave(now),
+            Input::Origin { theirs, is_copy, host } => self.protocol.note_origin(theirs, is_copy, host, now),
+            Input::Ancestry { swarm, descent } => self.protocol.note_descent(swarm, descent),
+            Input::Twin(twin) => self.protocol.note_rival(twin, None, now),
+            Input::Leave => self.protocol.leave(now),
             Input::HandOver(done) => {
-                self.core.hand_over(now);
+                self.protocol.hand_over(now);
                 self.handing_over.push(done);
             }
         }
@@ -514,30 +514,30 @@ impl Runtime {
         if let (Request::Node(NodeRequest::Status(_) | NodeRequest::Metrics(_)), Some(data)) =
             (&*request, &self.data)
         {
-            self.core.note_storage(data.status());
+            self.protocol.note_storage(data.status());
         }
         if matches!(*request, Request::Node(NodeRequest::Metrics(_))) {
-            self.core.note_counts(self.counters.report(), self.rpc.services.work.jobs());
+            self.protocol.note_counts(self.counters.report(), self.rpc.services.work.jobs());
         }
         if matches!(
             *request,
             Request::Node(NodeRequest::Recover(_))
                 | Request::Write { operation: Operation::RaiseVersions { .. }, .. }
         ) {
-            self.core.note_date(Clock::unix_ms(), self.clock.now());
+            self.protocol.note_date(Clock::unix_ms(), self.clock.now());
         }
-        self.core.request(request_id, request, now);
+        self.protocol.request(request_id, request, now);
     }
 
     /// Carries out the core's outputs. An error says why the disk failed.
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
-        if let Some(swarm) = self.core.serving() {
+        if let Some(swarm) = self.protocol.serving() {
             let stored = self.rpc.services.blocks.note_duties(swarm.handover(), swarm.braked_members());
             swarm.note_blocks(stored);
         }
-        self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
-        while let Some(output) = self.core.poll_output(now) {
+        self.protocol.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
+        while let Some(output) = self.protocol.poll_output(now) {
             match output {
                 Output::SendIfUnused { to, .. } if !self.net.is_unused(to) => {}
                 Output::Send { to, message } | Output::SendIfUnused { to, message } => {
@@ -578,7 +578,7 @@ impl Runtime {
                 Output::Require(level) => self.net.require(level),
                 Output::SaveLevel(level) => {
                     match self.data.as_mut().map_or(Ok(()), |data| data.set_level(level)) {
-                        Ok(()) => self.core.level_saved(level, now),
+                        Ok(()) => self.protocol.level_saved(level, now),
                         Err(error) if error.is_full() => {
                             tracing::warn!(%error, "the upgrade waits for free disk space");
                         }
@@ -616,16 +616,16 @@ impl Runtime {
         self.note_reserve();
         self.report_handover();
         // An attempt that began for one swarm must not continue in another.
-        if self.sealing.take_if(|swarm| Some(*swarm) != self.core.swarm_id()).is_some() {
+        if self.sealing.take_if(|swarm| Some(*swarm) != self.protocol.swarm_id()).is_some() {
             self.attempts.abort_all();
         }
-        let entered = self.core.swarm_id();
+        let entered = self.protocol.swarm_id();
         self.blocks.enter(entered);
         self.signals.entered.send_if_modified(|known| std::mem::replace(known, entered) != entered);
-        let swarm = self.core.joined_swarm();
+        let swarm = self.protocol.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
             self.signals.swarm.send_replace(swarm);
-            self.core.set_ticket(self.ticket());
+            self.protocol.set_ticket(self.ticket());
             self.rpc.services.invitations.set_swarm(&self.name, swarm);
         }
         Ok(())
@@ -634,7 +634,7 @@ impl Runtime {
     /// Tells a leaving node whether pools use it, and drains them once it waits for that. The end of the drain wakes the
     /// task.
     fn tend_pools(&mut self) {
-        let Some(swarm) = self.core.serving() else { return };
+        let Some(swarm) = self.protocol.serving() else { return };
         let Some(leaving) = swarm.leaving_mut() else { return };
         leaving.has_pools = self.rpc.services.shards.needs_drain();
         if leaving.awaits_pools && !std::mem::replace(&mut self.drains_pools, true) {
@@ -661,7 +661,7 @@ impl Runtime {
     }
 
     /// The node has given way to a twin, or was reinstated. Members must not count the votes of a copied disk.
-    fn save_twin(&self, twin: Option<Rival>) {
+    fn save_twin(&self, twin: Option<SwarmConflict>) {
         self.inbox.has_given_way.store(twin.is_some(), Ordering::Relaxed);
         if twin.is_some() {
             self.net.close_member_links("another process has its id");
@@ -687,7 +687,7 @@ impl Runtime {
         if self.dial_backs.len() >= MAX_DIAL_BACKS {
             return respond.send(Response::Refused(Refusal::Overloaded));
         }
-        let mut members = self.core.view(now).into_iter().flat_map(|view| view.members);
+        let mut members = self.protocol.view(now).into_iter().flat_map(|view| view.members);
         let Some(member) = members.find(|member| member.node == node) else {
             return respond.send(Response::Refused(Refusal::BadRequest(format!("{node} is no member"))));
         };
@@ -702,7 +702,7 @@ impl Runtime {
         while !self.dial_backs.is_empty()
             && let Some(ended) = self.dial_backs.try_join_next()
         {
-            if let (Ok((node, answers)), Some(swarm)) = (ended, self.core.serving()) {
+            if let (Ok((node, answers)), Some(swarm)) = (ended, self.protocol.serving()) {
                 swarm.dialled_back(node, answers, self.clock.now());
             }
         }
@@ -736,7 +736,7 @@ impl Runtime {
         while self.attempts.try_join_next().is_some() {}
         if !self.attempts.is_empty() {
             // One attempt at a time; its steps are bounded.
-            self.core.attempt_ended(from, into, false, self.clock.now());
+            self.protocol.attempt_ended(from, into, false, self.clock.now());
             return;
         }
         let rpc = self.rpc.clone();
@@ -754,7 +754,7 @@ impl Runtime {
     /// The string that lets others join.
     fn ticket(&self) -> Hidden<String> {
         let addresses = self.net.announced_addresses();
-        Ticket::of_node(&self.name, self.core.swarm_id(), self.net.secret().as_ref(), &addresses)
+        Ticket::of_node(&self.name, self.protocol.swarm_id(), self.net.secret().as_ref(), &addresses)
             .to_string()
             .into()
     }
@@ -765,21 +765,26 @@ impl Runtime {
                 self.event(NodeEvent::DialFailed { address, reason });
             }
             NetEvent::Unreached { address, reason } => self.event(NodeEvent::Unreached { address, reason }),
-            NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
+            NetEvent::Answered { node } => self.protocol.answered(node, self.clock.now()),
             NetEvent::Rival { peer, rival } => {
-                self.core.note_rival(rival, Some(peer), self.clock.now());
+                self.protocol.note_rival(rival, Some(peer), self.clock.now());
             }
-            NetEvent::Reached { node, .. } => self.core.reached(node),
-            NetEvent::ReachedItself if self.core.needs_member() => {
+            NetEvent::Reached { node, .. } => self.protocol.reached(node),
+            NetEvent::ReachedItself if self.protocol.needs_member() => {
                 if let Some(address) = self.net.only_own_address() {
                     self.event(NodeEvent::JoinsItself { address });
                 }
             }
-            NetEvent::PortClosed { node } => self.core.port_closed(node, self.clock.now()),
+            NetEvent::PortClosed { node } => self.protocol.port_closed(node, self.clock.now()),
             NetEvent::Expelled => self.event(NodeEvent::Expelled),
-            NetEvent::NotLinked { node } => self.core.not_linked(node, self.clock.now()),
+            NetEvent::NotLinked { node } => self.protocol.not_linked(node, self.clock.now()),
             NetEvent::Busy { node, address, reason, is_proven } => {
-                self.core.found_busy(node, is_proven, self.clock.now(), NodeEvent::Busy { address, reason });
+                self.protocol.found_busy(
+                    node,
+                    is_proven,
+                    self.clock.now(),
+                    NodeEvent::Busy { address, reason },
+                );
             }
             NetEvent::Refused { address, reason } => self.event(NodeEvent::Refused { address, reason }),
             NetEvent::LinkMoved { node, host, before } => {
@@ -787,13 +792,13 @@ impl Runtime {
             }
             NetEvent::Unannounced { node, host } => self.event(NodeEvent::Unannounced { node, host }),
             // At the start, each address has an event, and a ticket with many takes long to encode.
-            NetEvent::NewListenAddress(address) if self.core.listens_at(&address) => {}
+            NetEvent::NewListenAddress(address) if self.protocol.listens_at(&address) => {}
             NetEvent::NewListenAddress(_) | NetEvent::ListenAddressGone(_) | NetEvent::AddressesRanked => {
                 if let NetEvent::NewListenAddress(address) = event {
                     self.event(NodeEvent::Listening(address));
                 }
-                self.core.set_ticket(self.ticket());
-                self.core.set_addresses(self.net.announced_addresses(), self.clock.now());
+                self.protocol.set_ticket(self.ticket());
+                self.protocol.set_addresses(self.net.announced_addresses(), self.clock.now());
             }
             _ => {}
         }
@@ -809,7 +814,7 @@ async fn is_copy(net: &Net, node: NodeId, theirs: SwarmId, ours: SwarmId) -> Opt
         let request =
             Request::Read { swarm: theirs, partition: PartitionId(0), consistency, query, forwarded: false };
         match net.ask(node, &request, (ASK_TIMEOUT, ASK_TIMEOUT), None).await {
-            Ok(Response::Answer { answer: Answer::Contents { import, .. }, .. }) => {
+            Ok(Response::Answer { answer: QueryResult::Contents { import, .. }, .. }) => {
                 return Some(import.is_some_and(|import| import.continues(ours)));
             }
             response => known = response.is_ok().then_some(false),
@@ -819,14 +824,14 @@ async fn is_copy(net: &Net, node: NodeId, theirs: SwarmId, ours: SwarmId) -> Opt
 }
 
 /// The next event of the disk; never returns for a node without one.
-async fn next_disk_event(data: &mut Option<Data>) -> roundtable_storage::Event {
+async fn next_disk_event(data: &mut Option<NodeDirectory>) -> roundtable_storage::Event {
     match data {
         Some(data) => data.next_event().await,
         None => std::future::pending().await,
     }
 }
 
-fn set_aside(data: Option<&mut Data>, copy: LocalCopy) {
+fn set_aside(data: Option<&mut NodeDirectory>, copy: LocalCopy) {
     if let Some(data) = data {
         return data.keep_superseded(copy);
     }
@@ -838,7 +843,7 @@ fn set_aside(data: Option<&mut Data>, copy: LocalCopy) {
 }
 
 /// Persists an output. An error says why that failed.
-fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), String> {
+fn keep(data: &mut NodeDirectory, name: &str, net: &Net, output: Output) -> Result<(), String> {
     let result = match output {
         Output::Begin { swarm, partitions, level } => {
             data.begin(name, net.access_list().as_deref(), swarm, partitions, level)

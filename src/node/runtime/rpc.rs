@@ -40,7 +40,7 @@ impl NodeRpc {
         // This node may have to send it on.
         let timeout = soft_timeout.saturating_add(allowance(bytes)).min(limit);
         let request = match self.services.ask(request) {
-            Asked::Core(request) => request,
+            Asked::Protocol(request) => request,
             Asked::Service(answer) => {
                 // Boxed, like the wait below: every request would otherwise copy their space.
                 let answer = Box::pin(tokio::time::timeout(timeout, answer)).await;

@@ -14,9 +14,9 @@ use roundtable_core::level::Level;
 use roundtable_core::time::Clock;
 use roundtable_net::Rpc;
 use roundtable_net::{Identity, Inbound, NetConfig, Role};
-use roundtable_protocol::{CoreConfig, Creation};
+use roundtable_protocol::{Creation, ProtocolConfig};
 use roundtable_ring::PartitionCount;
-use roundtable_state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
+use roundtable_state_machine::{Imported, MAX_IMPORTED, Operation, Origin, Query, QueryResult};
 use roundtable_wire::{Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, SwarmState};
 
 fn services() -> Arc<Services> {
@@ -29,8 +29,8 @@ fn inlet() -> (Inlet, Inbox) {
     inbox::inlet(services(), u64::MAX)
 }
 
-fn config_of_a_node() -> CoreConfig {
-    CoreConfig {
+fn config_of_a_node() -> ProtocolConfig {
+    ProtocolConfig {
         name: "test".to_owned(),
         node_name: None,
         labels: roundtable_wire::Labels::default(),
@@ -59,7 +59,7 @@ fn config_of_a_node() -> CoreConfig {
 }
 
 fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> Runtime {
-    let core = Core::new(rpc.me, config_of_a_node(), None, 0, Clock.now());
+    let protocol = Protocol::new(rpc.me, config_of_a_node(), None, 0, Clock.now());
     let signals = Arc::new(NodeSignals {
         client_ports: watch::Sender::default(),
         entered: watch::channel(None).0,
@@ -71,7 +71,7 @@ fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> 
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     });
-    Runtime::new(core, "test".to_owned(), inbox, rpc, net_events, signals)
+    Runtime::new(protocol, "test".to_owned(), inbox, rpc, net_events, signals)
 }
 
 fn rpc(inlet: &Inlet, net: &Net) -> NodeRpc {
@@ -204,12 +204,12 @@ async fn a_stalled_disk_stops_neither_reads_nor_messages() {
     let (net, net_events) = Net::start(config, Arc::new(inlet.clone())).await.unwrap();
     let rpc = rpc(&inlet, &net);
     let mut runtime = runtime(inbox, rpc.clone(), net_events);
-    let config = CoreConfig {
+    let config = ProtocolConfig {
         creation: Creation::Free,
         partitions: PartitionCount::new(1).unwrap(),
         ..config_of_a_node()
     };
-    runtime.core = Core::new(rpc.me, config, None, 0, Clock.now());
+    runtime.protocol = Protocol::new(rpc.me, config, None, 0, Clock.now());
     let (disk, stop) = (Arc::clone(&runtime.disk.held), runtime.signals.stop.clone());
     let mut swarm = runtime.signals.swarm.subscribe();
     let mut running = JoinSet::new();
@@ -232,7 +232,7 @@ async fn a_stalled_disk_stops_neither_reads_nor_messages() {
     let read = Request::Read { swarm, partition, consistency, query, forwarded: false };
     let answer = rpc.call(rpc.me, read, LONG).await.unwrap();
     assert!(
-        matches!(answer, Response::Answer { answer: Answer::Entry(Some(_)), stale: false }),
+        matches!(answer, Response::Answer { answer: QueryResult::Entry(Some(_)), stale: false }),
         "{answer:?}"
     );
     disk.store(false, Ordering::Relaxed);
@@ -251,13 +251,13 @@ async fn an_attempt_to_dissolve_outlasts_the_join_of_its_swarm() {
         let (peer, now) = (NodeId::from_public_key([number; 32]), Clock.now());
         let state = SwarmState::Created { swarm: SwarmId(number.into()), partitions: 8 };
         let hello = Hello { state, empty: true, issued: roundtable_core::id::Version(0) };
-        runtime.core.link_up(peer, Level::LATEST, now);
-        runtime.core.message(peer, Message::Hello(hello), now);
-        while runtime.core.swarm_id().is_none() {
-            runtime.core.poll_output(now).unwrap();
+        runtime.protocol.link_up(peer, Level::LATEST, now);
+        runtime.protocol.message(peer, Message::Hello(hello), now);
+        while runtime.protocol.swarm_id().is_none() {
+            runtime.protocol.poll_output(now).unwrap();
         }
     }
-    runtime.core.note_origin(SwarmId(1), false, None, Clock.now());
+    runtime.protocol.note_origin(SwarmId(1), false, None, Clock.now());
     runtime.carry_out().unwrap();
     assert_eq!(runtime.swarm, Some(SwarmId(2)));
     tokio::select! {
@@ -286,7 +286,7 @@ async fn the_last_message_of_a_link_is_handled() {
     inputs.push(runtime.inbox.inputs.try_recv().unwrap());
     runtime.handle_inputs(&mut inputs, true);
     runtime.carry_out().unwrap();
-    assert_eq!(runtime.core.swarm_id(), Some(SwarmId(1)));
+    assert_eq!(runtime.protocol.swarm_id(), Some(SwarmId(1)));
     inlet.accept_message(
         peer,
         &encode(&Message::Dissolved { from: SwarmId(1), into: SwarmId(2) }).into(),
@@ -294,7 +294,7 @@ async fn the_last_message_of_a_link_is_handled() {
     );
     inlet.link_down(peer, "it left");
     runtime.handle_inputs(&mut inputs, true);
-    assert_eq!(runtime.core.swarm_id(), None);
+    assert_eq!(runtime.protocol.swarm_id(), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

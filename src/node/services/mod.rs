@@ -65,7 +65,7 @@ pub(crate) trait Requester: Send + Sync + 'static {
 /// Who answers a request from within this process.
 pub(crate) enum Asked<'a> {
     Service(Boxed<'a, Result<Response, RpcError>>),
-    Core(Box<Request>),
+    Protocol(Box<Request>),
 }
 
 impl Services {
@@ -163,7 +163,7 @@ impl Services {
             Request::Channels(request) => boxed(self.mailboxes.ask(request).map(Ok)),
             Request::Shards { pool, message } => boxed(self.shards.ask(&pool, message, || false).map(Ok)),
             Request::Invite(request) => boxed(self.invitations.ask(request).map(Ok)),
-            _ => return Asked::Core(request),
+            _ => return Asked::Protocol(request),
         })
     }
 }

@@ -24,7 +24,7 @@ use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_storage::{BlockLocation, BlockStore};
 use roundtable_wire::{
-    BlockRequest, Description, Facts, NodeRequest, NodeResponse, Request, Response, RpcError,
+    BlockRequest, Description, MemberMetadata, NodeRequest, NodeResponse, Request, Response, RpcError,
 };
 
 /// The swarm of a [`Net`].
@@ -85,7 +85,7 @@ impl Members {
             requests: Arc::default(),
             sent: Arc::default(),
             hung: None,
-            level: Facts::default().level,
+            level: MemberMetadata::default().level,
             directory: Arc::new(directory),
         }
     }
@@ -126,7 +126,7 @@ impl Rpc for Members {
             Request::Node(NodeRequest::Describe(_)) => {
                 Ok(Response::Node(NodeResponse::Describe(Description {
                     program: Level::LATEST,
-                    facts: Facts { level: self.level, ..Facts::default() },
+                    metadata: MemberMetadata { level: self.level, ..MemberMetadata::default() },
                     partitions: Vec::new(),
                     hosts: Vec::new(),
                     disk_hangs: false,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::steps::Start;
-use crate::data::KeptNode;
+use crate::data::DataDirInfo;
 use roundtable_client::StartError;
 use roundtable_core::data_dir::{DataError, OpenError};
 use roundtable_core::id::NodeId;
@@ -31,7 +31,7 @@ impl Start {
     pub(super) async fn claim_id(&self) -> Result<Option<RuntimeLock>, StartError> {
         let Some(path) = &self.options.data_dir else { return Ok(None) };
         // The later steps report what is wrong with either directory.
-        let Some(node) = KeptNode::id(path) else { return Ok(None) };
+        let Some(node) = DataDirInfo::id(path) else { return Ok(None) };
         let Some(Ok(here)) = self.options.runtime_directory.open() else { return Ok(None) };
         let until = Instant::now() + EXIT_LIMIT;
         loop {

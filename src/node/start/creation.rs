@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use super::secret::ChosenSecret;
 use super::steps::Start;
-use crate::data::KeptNode;
+use crate::data::DataDirInfo;
 use crate::machine::reach::{Reach, is_on_network};
 use roundtable_core::access::Secret;
 use roundtable_protocol::Creation;
@@ -67,13 +67,13 @@ impl Start {
         name: &str,
         chosen: &ChosenSecret,
         apart: Option<&Path>,
-        directories: impl FnOnce() -> Vec<(PathBuf, KeptNode)>,
+        directories: impl FnOnce() -> Vec<(PathBuf, DataDirInfo)>,
     ) -> Option<PathBuf> {
         if self.swarm_id().is_some() || self.options.begins_anew {
             return None;
         }
         let half = chosen.secret.as_ref().map(Secret::common_half);
-        let is_namesake = |node: &KeptNode| {
+        let is_namesake = |node: &DataDirInfo| {
             let may_be_meant = chosen.is_made_up || node.secret.as_ref().map(Secret::common_half) == half;
             node.swarm_name == name && node.is_weightless != Some(true) && node.ran_in(apart) && may_be_meant
         };
@@ -117,8 +117,8 @@ mod tests {
     #[test]
     fn a_stopped_node_keeps_its_name_unless_the_user_means_another_swarm() {
         let stopped =
-            KeptNode { swarm_name: "shop".to_owned(), secret: Some(secret(1)), ..KeptNode::default() };
-        let is_refused = |builder: NodeBuilder, name: &str, apart: Option<&str>, stopped: &KeptNode| {
+            DataDirInfo { swarm_name: "shop".to_owned(), secret: Some(secret(1)), ..DataDirInfo::default() };
+        let is_refused = |builder: NodeBuilder, name: &str, apart: Option<&str>, stopped: &DataDirInfo| {
             let start = Start::new(builder).unwrap();
             let directories = || vec![(PathBuf::from("1"), stopped.clone())];
             start.namesake(name, &start.choose_secret(&[]), apart.map(Path::new), directories).is_some()
@@ -135,7 +135,7 @@ mod tests {
             plain(),
             "shop",
             None,
-            &KeptNode { is_weightless: Some(true), ..stopped.clone() }
+            &DataDirInfo { is_weightless: Some(true), ..stopped.clone() }
         ));
     }
 }

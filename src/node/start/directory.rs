@@ -6,7 +6,7 @@ use super::LoadProgressCallback;
 use super::joining::Departure;
 use super::steps::Start;
 use crate::data::restoring::missing_backup;
-use crate::data::{Data, LastStart, OpenedData, PreviousSwarm};
+use crate::data::{LastStart, NodeDirectory, OpenedData, PreviousSwarm};
 use roundtable_client::StartError;
 use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::os;
@@ -17,7 +17,7 @@ use roundtable_storage::StoreConfig;
 /// The opened data directory, and who the node is by it.
 pub(super) struct Directory {
     /// `None`: the node keeps its data in memory.
-    pub(super) data: Option<Data>,
+    pub(super) data: Option<NodeDirectory>,
     pub(super) identity: Identity,
     /// The name of the node's swarm.
     pub(super) swarm: String,
@@ -71,7 +71,7 @@ impl Start {
         }
         let on_loading = self.options.on_loading.clone();
         let open = move || {
-            Data::open(&path, store, |progress| {
+            NodeDirectory::open(&path, store, |progress| {
                 if let Some(LoadProgressCallback(report)) = &on_loading {
                     report(progress);
                 }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::steps::Start;
-use crate::data::{Data, FormerSwarm};
+use crate::data::{FormerSwarm, NodeDirectory};
 use crate::machine::reach::{Reach, reach_of};
 use crate::start::obstacles::Search;
 use roundtable_client::connection::DEFAULT_SWARM;
@@ -29,7 +29,7 @@ pub(super) struct Departure {
 
 impl Start {
     /// Reads the note of a leave. It counts only for a program's node, and unless the options mean another swarm.
-    pub(super) fn departure(&self, data: &Data) -> Option<Departure> {
+    pub(super) fn departure(&self, data: &NodeDirectory) -> Option<Departure> {
         if self.options.owns_process {
             return None;
         }

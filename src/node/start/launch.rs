@@ -11,7 +11,7 @@ use super::directory::Directory;
 use super::plan::Plan;
 use super::steps::{Resources, Start};
 use crate::data::restoring::Restoring;
-use crate::data::{Data, LastStart};
+use crate::data::{LastStart, NodeDirectory};
 use crate::handle::Parts;
 use crate::machine::reach::{Reach, listen};
 use crate::runtime::inbox::{Inlet, inlet};
@@ -28,8 +28,8 @@ use roundtable_net::{
     DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Ticket,
     port_in,
 };
-use roundtable_protocol::{Core, CoreConfig, Creation};
-use roundtable_replication::DriverConfig;
+use roundtable_protocol::{Creation, Protocol, ProtocolConfig};
+use roundtable_replication::MultiRaftConfig;
 use roundtable_ring::PartitionCount;
 use roundtable_storage::{BLOCKS_DIRECTORY, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 
@@ -53,7 +53,9 @@ impl Start {
             Services::new(self.block_store(&resources.machine, resources.shares.blocks));
         let (inlet, inbox) = inlet(services, resources.memory_limit);
         inlet.services.invitations.set_swarm(&swarm, self.swarm_id());
-        inlet.restoring.begin(self.history.missing_backup, directory.data.as_ref().map(Data::directory));
+        inlet
+            .restoring
+            .begin(self.history.missing_backup, directory.data.as_ref().map(NodeDirectory::directory));
 
         let twin = directory.data.as_ref().and_then(|data| data.twin_of(me));
         inlet.has_given_way.store(twin.is_some(), Ordering::Relaxed);
@@ -70,11 +72,11 @@ impl Start {
 
         let config = self.core_config(&swarm, &plan, announced, resources)?;
         let resume = self.history.membership.take().map(|kept| kept.resume);
-        let mut core = Core::new(me, config, resume, rand::rng().random(), Clock.now());
-        core.set_namesake(plan.namesake);
-        core.resume_twin(twin, Clock.now());
+        let mut protocol = Protocol::new(me, config, resume, rand::rng().random(), Clock.now());
+        protocol.set_namesake(plan.namesake);
+        protocol.resume_twin(twin, Clock.now());
         let local_nodes = plan.registration.map(|(rendezvous, registered)| {
-            core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
+            protocol.set_may_create(registered.registration().stage == RegisteredStage::Creating);
             let local_nodes = LocalNodes {
                 rendezvous,
                 registered,
@@ -86,9 +88,10 @@ impl Start {
             local_nodes.listening_at(listening)
         });
         let rpc = inlet.rpc(net);
-        let signals = Arc::new(signals(&core));
-        let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
-            .with_data(directory.data);
+        let signals = Arc::new(signals(&protocol));
+        let runtime =
+            Runtime::new(protocol, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
+                .with_data(directory.data);
         let memory = self.options.job_memory.unwrap_or(resources.shares.jobs);
         let node = Node::assemble(Parts {
             rpc,
@@ -183,7 +186,12 @@ impl Start {
     }
 
     /// Saves what the next start needs to know of this one.
-    fn save_options(&self, data: &Data, reach: &Reach, listening: &[String]) -> Result<(), StartError> {
+    fn save_options(
+        &self,
+        data: &NodeDirectory,
+        reach: &Reach,
+        listening: &[String],
+    ) -> Result<(), StartError> {
         let start = self.this_start(reach, listening);
         if self.history.membership.is_none() {
             Restoring::record(data.directory(), self.history.missing_backup)?;
@@ -219,12 +227,12 @@ impl Start {
         plan: &Plan,
         addresses: Vec<String>,
         resources: &Resources,
-    ) -> Result<CoreConfig, StartError> {
+    ) -> Result<ProtocolConfig, StartError> {
         let options = &self.options;
         let is_registered = plan.registration.is_some();
         // The weight ignores what else runs in the control group now, so that a restart moves no replicas.
         let weight_by_memory = || machine::weight(options.memory_limit.unwrap_or(resources.shares.kept));
-        Ok(CoreConfig {
+        Ok(ProtocolConfig {
             name: swarm.to_owned(),
             node_name: options.node_name()?,
             labels: options.checked_labels()?,
@@ -245,7 +253,7 @@ impl Start {
                 .into(),
             addresses,
             durable: options.data_dir.is_some(),
-            batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
+            batch_snapshot_bytes: MultiRaftConfig::default().batch_snapshot_bytes,
             incarnation: 1,
             binary: Level::LATEST,
             founding_level: Level::LATEST,
@@ -255,11 +263,11 @@ impl Start {
     }
 }
 
-fn signals(core: &Core) -> NodeSignals {
+fn signals(protocol: &Protocol) -> NodeSignals {
     NodeSignals {
         events: broadcast::channel(EVENT_QUEUE).0,
-        swarm: watch::channel(core.swarm_id()).0,
-        entered: watch::channel(core.swarm_id()).0,
+        swarm: watch::channel(protocol.swarm_id()).0,
+        entered: watch::channel(protocol.swarm_id()).0,
         without_data: false.into(),
         client_ports: watch::Sender::default(),
         asked_to_stop: CancellationToken::new(),

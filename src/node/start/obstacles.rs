@@ -27,7 +27,7 @@ use roundtable_core::multiaddr::is_loopback;
 use roundtable_net::Rpc as _;
 use roundtable_net::future::boxed;
 use roundtable_protocol::NodeEvent;
-use roundtable_wire::{Rival, RivalKind};
+use roundtable_wire::{ConflictKind, SwarmConflict};
 
 /// How long a failure must last. A node that has just started has created its swarm by then.
 const GRACE: Duration = Duration::from_secs(3);
@@ -183,7 +183,7 @@ impl Watch {
         self.signals.entered.borrow().is_none() || self.rpc.net.linked().is_empty()
     }
 
-    async fn rivals(&self) -> Vec<Rival> {
+    async fn rivals(&self) -> Vec<SwarmConflict> {
         diagnose(&new_client(self.rpc.clone()), self.rpc.me).await.rivals
     }
 
@@ -221,15 +221,15 @@ impl Watch {
         Some(Obstacle { state: swarm.to_string(), warning })
     }
 
-    fn of_rival(&self, rival: &Rival) -> Obstacle {
+    fn of_rival(&self, rival: &SwarmConflict) -> Obstacle {
         let status = format!("`roundtable status --swarm {}`", self.search.swarm);
         let step = match rival.kind {
-            RivalKind::NewerSecret if self.signals.entered.borrow().is_none() => {
+            ConflictKind::NewerSecret if self.signals.entered.borrow().is_none() => {
                 "Give `NodeBuilder::join` a new ticket of a member, and leave `secret` out.".to_owned()
             }
-            RivalKind::COPY | RivalKind::NewerSecret => format!("{status} here says what to do."),
+            ConflictKind::COPY | ConflictKind::NewerSecret => format!("{status} here says what to do."),
             _ if !rival.prevails => "The log there says what to do.".to_owned(),
-            RivalKind::Swarm(_) | RivalKind::Twin(_) => format!(
+            ConflictKind::Swarm(_) | ConflictKind::Twin(_) => format!(
                 "If keys were written here, {status} says how to save them. Then start this program with a ticket \
                  from there for `NodeBuilder::join`, and with an empty `data_dir` if it has one."
             ),

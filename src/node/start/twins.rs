@@ -23,7 +23,7 @@ use roundtable_client::connection::new_client;
 use roundtable_core::multiaddr::ip_in;
 use roundtable_net::Rpc;
 use roundtable_net::{Ticket, claims_of};
-use roundtable_wire::{Diagnose, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, Diagnose, SwarmConflict};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -74,16 +74,17 @@ async fn listen(
     std::future::pending::<()>().await;
 }
 
-async fn twin_at(rpc: &NodeRpc, swarm: &str, address: &str) -> Option<Rival> {
+async fn twin_at(rpc: &NodeRpc, swarm: &str, address: &str) -> Option<SwarmConflict> {
     let ticket = Ticket::of_node(swarm, None, rpc.net.secret().as_ref(), &[address.to_owned()]);
     let visit = Connection::builder().join([ticket.to_string()]).connect().await.ok()?;
     // In this order, twins that started together both give way, and never neither.
     let ours = new_client(rpc.clone()).status(rpc.me).await.ok()?;
     let theirs = visit.client().status(visit.linked_node().filter(|node| *node == rpc.me)?).await.ok()?;
     let diagnosis = visit.client().internal().ask(rpc.me, Diagnose).await.ok()?;
-    let has_given_way = diagnosis.rivals.iter().any(|it| it.kind == RivalKind::Twin(rpc.me) && it.prevails);
+    let has_given_way =
+        diagnosis.rivals.iter().any(|it| it.kind == ConflictKind::Twin(rpc.me) && it.prevails);
     let is_other = !rpc.net.is_linked(visit.id());
     visit.close().await;
     let prevails = theirs.uptime_ms >= ours.uptime_ms && !has_given_way;
-    is_other.then(|| Rival { kind: RivalKind::Twin(rpc.me), host: ip_in(address), prevails })
+    is_other.then(|| SwarmConflict { kind: ConflictKind::Twin(rpc.me), host: ip_in(address), prevails })
 }

@@ -54,7 +54,7 @@ pub(super) struct Busy(Arc<Connection>);
 
 /// A long-lived request, such as a watch. It counts against the limit until this is dropped.
 #[derive(Debug)]
-pub(super) struct Lasting {
+pub(super) struct StreamPermit {
     connection: Arc<Connection>,
     _permit: OwnedSemaphorePermit,
 }
@@ -107,13 +107,13 @@ impl Connection {
     }
 
     /// Begins a lasting request, unless there are too many.
-    pub(super) fn lasting(self: &Arc<Self>) -> Result<Lasting, Problem> {
+    pub(super) fn lasting(self: &Arc<Self>) -> Result<StreamPermit, Problem> {
         let permit = Arc::clone(&self.lasting).try_acquire_owned().map_err(|_| {
             let why = "too many watches and waits for locks: no more are served here until others end";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
         })?;
         self.own.fetch_add(1, Ordering::Relaxed);
-        Ok(Lasting { connection: Arc::clone(self), _permit: permit })
+        Ok(StreamPermit { connection: Arc::clone(self), _permit: permit })
     }
 }
 
@@ -123,7 +123,7 @@ impl Drop for Busy {
     }
 }
 
-impl Drop for Lasting {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.connection.own.fetch_sub(1, Ordering::Relaxed);
     }

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::HttpState;
-use super::connections::Lasting;
+use super::connections::StreamPermit;
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, json_answer};
 use roundtable_client::report::members::{event_json, member_json};
@@ -17,7 +17,11 @@ pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answ
     Ok(json_answer(StatusCode::OK, &json!({"members": members})))
 }
 
-pub(super) fn follow(site: &HttpState, lasting: Lasting, parameters: Parameters) -> Result<Answer, Problem> {
+pub(super) fn follow(
+    site: &HttpState,
+    lasting: StreamPermit,
+    parameters: Parameters,
+) -> Result<Answer, Problem> {
     let events = chosen(&site.client, parameters)?.watch().map(|next| match next {
         Ok(change) => event(change.name(), &event_json(&change)),
         Err(error) => event("error", &json!(BodyJson::ReadFailed { error: error.to_string() })),

@@ -10,7 +10,7 @@ use roundtable_client::report::members::MemberDetails;
 use roundtable_client::{CacheStats, Owner, PoolMember};
 use roundtable_net::ClientPort;
 use roundtable_wire::{
-    DatasetTally, Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics,
+    DatasetTally, LATENCY_BOUNDS_US, Labels, Latency, LeaderPenalty, MemberView, NodeLoad, NodeMetrics,
     PartitionStatus, PeerView, RequestMetrics, RequestOutcome,
 };
 
@@ -287,8 +287,8 @@ pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView], details: &Mem
     page.describe(name, "gauge", "1 while this node leads in place of a member that is unsteady or far.");
     for (node, handicap) in peers.iter().filter_map(|peer| Some((peer.node, peer.passed_over?))) {
         let reason = match handicap {
-            Handicap::Unsteady => "unsteady",
-            Handicap::Far => "far",
+            LeaderPenalty::Unsteady => "unsteady",
+            LeaderPenalty::Far => "far",
         };
         page.sample(name, &format!("{{peer=\"{node}\",reason=\"{reason}\"}}"), 1);
     }
@@ -374,7 +374,7 @@ mod tests {
     }
 
     fn of_a_far_peer() -> String {
-        let (round_trip_us, passed_over) = (Some(80_500), Some(Handicap::Far));
+        let (round_trip_us, passed_over) = (Some(80_500), Some(LeaderPenalty::Far));
         let peer = PeerView {
             node: node(2),
             round_trip_us,

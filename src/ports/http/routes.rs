@@ -19,7 +19,7 @@ use super::{
     transactions, watch,
 };
 use roundtable_client::Error;
-use roundtable_client::health::{Asked, Checkup, Purpose};
+use roundtable_client::health::{Asked, HealthReport, HealthScope};
 use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
@@ -293,7 +293,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
         SwarmState::Created { .. } => {
             let view = site.client.view().await?;
             let peers = site.client.internal().ask(node, ListPeers).await?;
-            let checkup = Checkup::look(&site.client, view, Purpose::Metrics).await;
+            let checkup = HealthReport::look(&site.client, view, HealthScope::Metrics).await;
             let own = if checkup.asked == Asked::All {
                 metrics::text(&metrics, cache, Some(&checkup.health()))
                     + &metrics::of_datasets(checkup.blocks.datasets)

@@ -9,7 +9,7 @@ use hyper::body::Bytes;
 use serde_json::json;
 
 use super::HttpState;
-use super::connections::{Connection, Lasting};
+use super::connections::{Connection, StreamPermit};
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, events};
 use roundtable_client::Error;
@@ -81,7 +81,7 @@ fn holders(name: &[u8], lock: Result<Option<LockView>, Error>) -> Bytes {
 }
 
 /// An endless answer: it ends with the server, and tells now and then that it goes on.
-pub(super) fn stream_of(site: &HttpState, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
+pub(super) fn stream_of(site: &HttpState, lasting: StreamPermit, news: BoxStream<'static, Bytes>) -> Answer {
     let stop = site.stop.clone();
     let news = with_heartbeat(news).take_until(stop.cancelled_owned());
     events(holding(lasting, news.boxed()))

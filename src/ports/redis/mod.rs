@@ -65,7 +65,6 @@ pub use server::Password;
 use crate::tls::{self, Certificate};
 use roundtable_client::Client;
 use roundtable_core::time::Clock;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_net::tcp;
 use roundtable_net::{Accounts, ClientPort, LinkBudget};

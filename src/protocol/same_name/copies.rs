@@ -7,12 +7,12 @@
 use std::net::IpAddr;
 
 use super::{Seeds, SwarmReport, SwarmSize};
-use crate::{Core, HeldData, Output, Stage};
+use crate::{HeldData, Output, Protocol, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_wire::{Member as _, Message, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, Member as _, Message, SwarmConflict};
 use tracing::warn;
 
 /// What a linked swarm is to this one.
@@ -31,7 +31,7 @@ pub(super) enum Relation {
     },
 }
 
-impl Core {
+impl Protocol {
     pub(super) fn is_cut_off(&self, now: Timestamp) -> bool {
         self.view(now).is_ok_and(|view| view.is_cut_off(|_| false))
     }
@@ -76,18 +76,18 @@ impl Core {
         };
         let is_cut_off = self.is_cut_off(now);
         self.same_name.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
-        self.same_name.rivals.forget(RivalKind::Swarm(theirs));
+        self.same_name.rivals.forget(ConflictKind::Swarm(theirs));
         if is_cut_off && !was_cut_off {
             warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
             // The advice has changed, so the copy is news again.
-            self.same_name.rivals.forget(RivalKind::COPY);
+            self.same_name.rivals.forget(ConflictKind::COPY);
         }
         if planted(Mutation::MemberMovesToCopy) && is_cut_off && was_cut_off && self.config.weight == 0 {
             self.config.seeds = Seeds::given([theirs].into(), false, now);
             return self.search(HeldData::Nothing, now);
         }
         let prevails = self.is_outranked_by(theirs, size, now);
-        self.note_rival(Rival { kind: RivalKind::COPY, host, prevails }, None, now);
+        self.note_rival(SwarmConflict { kind: ConflictKind::COPY, host, prevails }, None, now);
     }
 
     /// Whether a linked swarm is a copy of this one, or has not said yet.

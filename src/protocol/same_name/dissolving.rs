@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::MAX_SWARMS;
-use crate::{Core, NodeEvent, Output, Stage};
+use crate::{NodeEvent, Output, Protocol, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_ring::Growth;
@@ -28,7 +28,7 @@ pub enum SealPurpose {
     Break,
 }
 
-impl Core {
+impl Protocol {
     /// An attempt to dissolve this swarm has ended. `sealed`: every partition is sealed for good.
     pub fn attempt_ended(&mut self, from: SwarmId, into: SwarmId, sealed: bool, now: Timestamp) {
         if self.swarm_id() != Some(from) {

@@ -38,13 +38,13 @@ pub(super) use search::{SearchDecision, SwarmSearch};
 pub(super) use second_swarms::{SwarmReport, SwarmSize};
 pub use seeds::Seeds;
 
-use super::Core;
+use super::Protocol;
 use copies::Relation;
-use rivals::Rivals;
+use rivals::KnownConflicts;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_wire::Rival;
+use roundtable_wire::SwarmConflict;
 
 /// The most swarms to remember, for dissolved and for reported ones each.
 const MAX_SWARMS: usize = 64;
@@ -65,9 +65,9 @@ pub(super) struct SameName {
     reported_apart: BTreeSet<SwarmId>,
     /// Whether each linked swarm is a copy of this one.
     relations: VecMap<SwarmId, Relation>,
-    rivals: Rivals,
+    rivals: KnownConflicts,
     /// The twin to which this node has given way.
-    given_way_to: Option<Rival>,
+    given_way_to: Option<SwarmConflict>,
 }
 
 impl SameName {
@@ -79,7 +79,7 @@ impl SameName {
             dissolved: VecMap::new(),
             reported_apart: BTreeSet::new(),
             relations: VecMap::new(),
-            rivals: Rivals::default(),
+            rivals: KnownConflicts::default(),
             given_way_to: None,
         }
     }
@@ -106,7 +106,7 @@ impl SameName {
     }
 }
 
-impl Core {
+impl Protocol {
     /// The checks that repeat with each round of hellos.
     pub(super) fn look_at_other_swarms(&mut self, now: Timestamp) {
         self.ask_for_descents();

@@ -1,4 +1,4 @@
-//! Keeps the evidence of each [`Rival`]: a second swarm, a copy, a swarm with a newer secret, or a twin.
+//! Keeps the evidence of each [`SwarmConflict`]: a second swarm, a copy, a swarm with a newer secret, or a twin.
 //!
 //! A newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses: that node is in a
 //! second swarm or a copy.
@@ -11,11 +11,11 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
+use crate::{Creation, HELLO_INTERVAL, NodeEvent, Output, Protocol, Stage};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_wire::conflicts::{refusal, warning};
-use roundtable_wire::{MAX_RIVALS, Member as _, Request, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, MAX_RIVALS, Member as _, Request, SwarmConflict};
 
 /// How long a rival is remembered after a report. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
@@ -24,11 +24,11 @@ const REFUSED_TTL: Duration = Duration::from_secs(90);
 
 /// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
 #[derive(Debug, Default)]
-pub(super) struct Rivals(Vec<Evidence>);
+pub(super) struct KnownConflicts(Vec<Evidence>);
 
 #[derive(Debug)]
 struct Evidence {
-    rival: Rival,
+    rival: SwarmConflict,
     /// The other end of a refused connection. A link with it disproves the evidence.
     peer: Option<NodeId>,
     until: Timestamp,
@@ -36,9 +36,9 @@ struct Evidence {
     is_decisive: bool,
 }
 
-impl Rivals {
+impl KnownConflicts {
     /// Returns whether it is news.
-    fn note(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> bool {
+    fn note(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> bool {
         self.0.retain(|old| now < old.until);
         let is_like = |old: &Evidence| (old.rival.kind, old.rival.prevails) == (rival.kind, rival.prevails);
         let is_news = !self.0.iter().any(is_like);
@@ -66,13 +66,17 @@ impl Rivals {
         self.0.retain(|evidence| evidence.peer != Some(node));
     }
 
-    pub(super) fn forget(&mut self, kind: RivalKind) {
+    pub(super) fn forget(&mut self, kind: ConflictKind) {
         self.0.retain(|evidence| evidence.rival.kind != kind);
     }
 
     /// One of each kind, those that prevail first. `judged` gets each with its peer, and says how it counts now.
-    fn current(&self, now: Timestamp, judged: impl Fn(Rival, Option<NodeId>) -> Rival) -> Vec<Rival> {
-        let mut rivals: Vec<Rival> =
+    fn current(
+        &self,
+        now: Timestamp,
+        judged: impl Fn(SwarmConflict, Option<NodeId>) -> SwarmConflict,
+    ) -> Vec<SwarmConflict> {
+        let mut rivals: Vec<SwarmConflict> =
             self.0.iter().filter(|it| now < it.until).map(|it| judged(it.rival, it.peer)).collect();
         rivals.sort_by_key(|rival| (rival.kind, !rival.prevails, Reverse(rival.host)));
         rivals.dedup_by_key(|rival| rival.kind);
@@ -81,8 +85,8 @@ impl Rivals {
     }
 }
 
-impl Core {
-    pub(crate) fn rivals(&self, now: Timestamp) -> Vec<Rival> {
+impl Protocol {
+    pub(crate) fn rivals(&self, now: Timestamp) -> Vec<SwarmConflict> {
         let mut rivals = self.same_name.rivals.current(now, |rival, peer| self.judged(rival, peer, now));
         if let Some(twin) = self.same_name.given_way_to {
             rivals.retain(|rival| rival.kind != twin.kind);
@@ -103,7 +107,7 @@ impl Core {
     }
 
     /// The node had given way to this twin before its restart.
-    pub fn resume_twin(&mut self, twin: Option<Rival>, now: Timestamp) {
+    pub fn resume_twin(&mut self, twin: Option<SwarmConflict>, now: Timestamp) {
         self.same_name.given_way_to = twin;
         if let Some(twin) = twin {
             self.report(twin, now);
@@ -119,28 +123,28 @@ impl Core {
     }
 
     /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
-    fn judged(&self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> Rival {
+    fn judged(&self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> SwarmConflict {
         match (rival.kind, peer, &self.stage) {
-            (RivalKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {
-                Rival { prevails: swarm.members().knows(peer) || self.is_cut_off(now), ..rival }
+            (ConflictKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {
+                SwarmConflict { prevails: swarm.members().knows(peer) || self.is_cut_off(now), ..rival }
             }
             _ => rival,
         }
     }
 
     /// Notes a rival. `peer`: a connection with this node was refused because of it.
-    pub fn note_rival(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) {
+    pub fn note_rival(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage
-            && rival.kind == RivalKind::NewerSecret
+            && rival.kind == ConflictKind::NewerSecret
         {
             self.config.creation = Creation::Never;
             search.never_create();
         }
         let rival = self.judged(rival, peer, now);
-        if rival.kind == RivalKind::Twin(self.me) && self.same_name.given_way_to.is_some() {
+        if rival.kind == ConflictKind::Twin(self.me) && self.same_name.given_way_to.is_some() {
             return;
         }
-        if rival.kind == RivalKind::Twin(self.me) && rival.prevails {
+        if rival.kind == ConflictKind::Twin(self.me) && rival.prevails {
             self.same_name.given_way_to = Some(rival);
             self.outputs.push_back(Output::SaveTwin(Some(rival)));
         }
@@ -155,7 +159,7 @@ impl Core {
         format!("{}..{}", name.map_or_default(|(_, name)| String::from(name)), node.short())
     }
 
-    fn report(&mut self, rival: Rival, now: Timestamp) {
+    fn report(&mut self, rival: SwarmConflict, now: Timestamp) {
         let warning = warning(&rival, self.view(now).ok().as_ref(), |node| self.name_of(node));
         self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
     }
@@ -172,9 +176,9 @@ mod tests {
 
     #[test]
     fn evidence_is_reported_once_and_ends_with_its_cause() {
-        let (mut rivals, now) = (Rivals::default(), Timestamp::ZERO);
-        let swarm = Rival { kind: RivalKind::Swarm(SwarmId(1)), host: None, prevails: false };
-        let secret = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
+        let (mut rivals, now) = (KnownConflicts::default(), Timestamp::ZERO);
+        let swarm = SwarmConflict { kind: ConflictKind::Swarm(SwarmId(1)), host: None, prevails: false };
+        let secret = SwarmConflict { kind: ConflictKind::NewerSecret, host: None, prevails: true };
         assert!(rivals.note(swarm, None, now) && rivals.note(secret, Some(node(1)), now));
         assert!(!rivals.note(secret, Some(node(2)), now));
         assert_eq!(rivals.current(now, |it, _| it), [secret, swarm]);

@@ -47,7 +47,7 @@ const MAX_WINDOWS: u32 = 10;
 pub enum Creation {
     /// Never: it was told to join.
     Never,
-    /// Only if [`Core::set_may_create`](crate::Core::set_may_create) says so: of the nodes on one machine, one does.
+    /// Only if [`Protocol::set_may_create`](crate::Protocol::set_may_create) says so: of the nodes on one machine, one does.
     WhenAllowed,
     /// Once it has met this many nodes without a swarm, itself included. Those that will hold no data don't count.
     Expecting(usize),
@@ -484,13 +484,13 @@ mod tests {
 
     #[test]
     fn a_ticket_binds_a_node_for_ever_and_also_at_its_own_address() {
-        use roundtable_wire::Descent;
+        use roundtable_wire::Ancestry;
         let late = after(WINDOW * 100);
         for (descent, joins) in [
             (None, false),
-            (Some(Descent::Stranger), false),
-            (Some(Descent::Unknown), true),
-            (Some(Descent::Continues), true),
+            (Some(Ancestry::Stranger), false),
+            (Some(Ancestry::Unknown), true),
+            (Some(Ancestry::Continues), true),
         ] {
             let mut search = SwarmSearch::new(node(1), false, WINDOW, Timestamp::ZERO);
             search.seeds =

@@ -11,12 +11,12 @@ use std::net::IpAddr;
 
 use super::MAX_SWARMS;
 use super::copies::Relation;
-use crate::{Core, NodeEvent, Output};
+use crate::{NodeEvent, Output, Protocol};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::member::MemberState;
 use roundtable_core::multiaddr::ip_in;
 use roundtable_core::time::Timestamp;
-use roundtable_wire::{Hello, Member as _, Message, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, Hello, Member as _, Message, SwarmConflict};
 
 /// What is known of the size of another swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ fn is_wrong((ours, our_size): (SwarmId, u32), (theirs, their_size): (SwarmId, u3
     our_size <= their_size && rank(theirs, 0) < rank(ours, 0)
 }
 
-impl Core {
+impl Protocol {
     /// This swarm and a linked one both hold data. Reports that once.
     pub(super) fn stay_apart(&mut self, ours: SwarmId, theirs: SwarmId, now: Timestamp) {
         let reported = &mut self.same_name.reported_apart;
@@ -105,7 +105,7 @@ impl Core {
             Some(Relation::Unrelated) | None => {}
         }
         let prevails = self.is_outranked_by(swarm, size, now);
-        self.note_rival(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
+        self.note_rival(SwarmConflict { kind: ConflictKind::Swarm(swarm), host, prevails }, None, now);
         if is_wrong((ours, self.size(now)), (swarm, size.count())) {
             self.same_name.rivals.mark_decisive();
         }

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::{Core, NodeEvent, Output, Stage};
+use crate::{NodeEvent, Output, Protocol, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_wire::Descent;
+use roundtable_wire::Ancestry;
 
 /// A secret identifies a swarm, too. So after this time, a node with one stops waiting for an address that may be outdated.
 const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ pub struct Seeds {
     /// The swarms to which tickets bind the node.
     bound_to: BTreeSet<SwarmId>,
     /// What other swarms have said about their descent from those.
-    descents: VecMap<SwarmId, Descent>,
+    descents: VecMap<SwarmId, Ancestry>,
 }
 
 impl Seeds {
@@ -48,12 +48,12 @@ impl Seeds {
     fn needs_descent_of(&self, swarm: SwarmId) -> bool {
         !self.bound_to.is_empty()
             && !swarm.is_among(&self.swarms)
-            && self.descents.get(&swarm).is_none_or(|descent| *descent == Descent::Stranger)
+            && self.descents.get(&swarm).is_none_or(|descent| *descent == Ancestry::Stranger)
     }
 
     /// Notes the descent of a swarm, and returns whether that is news.
-    pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Descent) -> bool {
-        if descent == Descent::Continues {
+    pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Ancestry) -> bool {
+        if descent == Ancestry::Continues {
             self.add_swarm(swarm);
         }
         if self.descents.len() >= MAX_SEEDS {
@@ -90,7 +90,7 @@ impl Seeds {
     }
 }
 
-impl Core {
+impl Protocol {
     /// While the node has no swarm, asks the linked swarms that its tickets don't name where they come from.
     pub(crate) fn ask_for_descents(&mut self) {
         let Stage::Searching(search) = &self.stage else { return };
@@ -107,11 +107,11 @@ impl Core {
     }
 
     /// The response to [`Output::AskForDescent`].
-    pub fn note_descent(&mut self, found: SwarmId, descent: Descent) {
+    pub fn note_descent(&mut self, found: SwarmId, descent: Ancestry) {
         let Stage::Searching(search) = &mut self.stage else { return };
         self.config.seeds.note_descent(found, descent);
         if search.seeds.note_descent(found, descent)
-            && descent == Descent::Stranger
+            && descent == Ancestry::Stranger
             && let Some(&wanted) = search.seeds.bound_to.first()
         {
             self.outputs.push_back(Output::Event(NodeEvent::OtherSwarm { wanted, found }));

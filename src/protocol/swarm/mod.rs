@@ -8,7 +8,7 @@
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
 //! `admission` lets clients' writes into the logs. `brake` delays moves around an outage.
-//! `members`, `facts` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
+//! `members`, `metadata` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
 
 mod lifecycle;
 mod membership;
@@ -29,13 +29,13 @@ pub use placement::weight::TakesData;
 pub use placement::{MemberNotes, RememberedMember};
 pub use routing::admission::WriteAdmission;
 
-use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
+use super::{HeldData, NodeEvent, Output, ProtocolConfig, WarningLimiter};
 use lifecycle::disk::DiskState;
 use lifecycle::stopping::Stops;
 use lifecycle::verify::Verifier;
 use membership::hosts::KnownHosts;
 use membership::links::NeededLinks;
-use membership::metadata::MemberFacts;
+use membership::metadata::KnownMetadata;
 use membership::news::PendingNews;
 use membership::peers::Peers;
 use membership::profiles::Profiles;
@@ -50,7 +50,7 @@ use roundtable_core::level::Level;
 use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
 use roundtable_gossip::{Me, Membership, MembershipConfig};
-use roundtable_replication::{Driver, DriverConfig, GroupStatus, MemoryUse, Stored};
+use roundtable_replication::{GroupStatus, MemoryUse, MultiRaft, MultiRaftConfig, Stored};
 use roundtable_ring::{DomainName, Growth, Host, PartitionCount};
 use roundtable_state_machine::LocalCopy;
 use roundtable_wire::raft::GroupMessage;
@@ -67,7 +67,7 @@ const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// A swarm as one of its members sees it.
 #[derive(Debug)]
-pub struct JoinedSwarm {
+pub struct JoinedMember {
     me: NodeId,
     id: SwarmId,
     name: String,
@@ -76,7 +76,7 @@ pub struct JoinedSwarm {
     /// How long a dead member stays on the ring.
     replace_after: Duration,
     brake: MoveBrake,
-    facts: MemberFacts,
+    metadata: KnownMetadata,
     members: KnownMembers,
     placement: ReplicaPlacement,
     hosts: KnownHosts,
@@ -85,7 +85,7 @@ pub struct JoinedSwarm {
     /// Whether the node keeps its data across a restart.
     durable: bool,
     disk: DiskState,
-    driver: Driver,
+    driver: MultiRaft,
     peers: Peers,
     links: NeededLinks,
     news: PendingNews,
@@ -107,13 +107,13 @@ pub struct JoinedSwarm {
     outputs: VecDeque<Output>,
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub(crate) fn new(
         me: NodeId,
         id: SwarmId,
         partitions: PartitionCount,
         level: Level,
-        config: &CoreConfig,
+        config: &ProtocolConfig,
         seed: u64,
         now: Timestamp,
     ) -> Self {
@@ -125,12 +125,12 @@ impl JoinedSwarm {
         membership.set_level(level, now);
         let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
         let exports = Exports::new(rng.next_u64(), memory_limit / EXPORTS_SHARE);
-        let driver_config = DriverConfig {
+        let driver_config = MultiRaftConfig {
             durable: config.durable,
             batch_snapshot_bytes: config.batch_snapshot_bytes,
-            ..DriverConfig::default()
+            ..MultiRaftConfig::default()
         };
-        let mut driver = Driver::new(me, driver_config, rng, now);
+        let mut driver = MultiRaft::new(me, driver_config, rng, now);
         driver.join(partitions.get());
         driver.set_key_rule(id.key_rule());
         driver.set_memory_limit(memory_limit);
@@ -157,7 +157,7 @@ impl JoinedSwarm {
             layout: PartitionLayout::new(id, partitions),
             replace_after,
             brake: MoveBrake::new(replace_after),
-            facts: MemberFacts::new(me, level, host, config),
+            metadata: KnownMetadata::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::new(me, id),
@@ -283,7 +283,7 @@ impl JoinedSwarm {
         self.peers.link_up(node, now);
         self.members.gossip_mut().link_up(node);
         self.driver.link_up(node, now);
-        self.tell_facts(node);
+        self.tell_metadata(node);
         self.compare_hosts(node);
         self.links.send_unsent(node, &mut self.outputs);
         let leads: Vec<_> = self.leaders.my_leads(&self.driver).collect();
@@ -327,7 +327,9 @@ impl JoinedSwarm {
             Message::Transactions { swarm, notices, forwarded } if swarm == self.id => {
                 self.transaction_notices(notices, forwarded, now);
             }
-            Message::Facts { swarm, facts } if swarm == self.id => self.hear_facts(from, facts, now),
+            Message::Metadata { swarm, metadata } if swarm == self.id => {
+                self.hear_metadata(from, metadata, now)
+            }
             Message::Policy { swarm, policy } if swarm == self.id => self.hear_policy(&policy, now),
             Message::Profiles { swarm, profiles } if swarm == self.id => {
                 self.hear_profiles(from, profiles, now);
@@ -429,7 +431,7 @@ impl JoinedSwarm {
     /// Forgets and repeats what is due with each round of hellos.
     pub(crate) fn tidy_up(&mut self, now: Timestamp) {
         self.note_issued(self.issued());
-        self.facts.forget_former(&self.members, &self.peers);
+        self.metadata.forget_former(&self.members, &self.peers);
         if let Some(to) = self.hosts.tidy_up(&self.members, &self.peers, &mut self.profiles) {
             self.compare_hosts(to);
         }
@@ -478,7 +480,7 @@ impl JoinedSwarm {
     fn check_invariants(&self) -> Checked {
         self.leaders.check_invariants(&self.peers)?;
         self.stops.check_invariants(&self.peers)?;
-        self.facts.check_invariants()?;
+        self.metadata.check_invariants()?;
         self.links.check_invariants(&self.peers)?;
         self.hosts.check_invariants()?;
         self.layout.check_invariants(self.growth())?;
@@ -506,7 +508,7 @@ impl JoinedSwarm {
 
     /// For the simulator's checks.
     #[cfg(any(test, feature = "testing"))]
-    pub fn driver(&mut self) -> &mut Driver {
+    pub fn driver(&mut self) -> &mut MultiRaft {
         &mut self.driver
     }
 

@@ -15,7 +15,7 @@ use crate::Refusal;
 use roundtable_core::id::PartitionId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, CacheGrant, KeyFingerprint, Operation, Query};
+use roundtable_state_machine::{CacheGrant, KeyFingerprint, Operation, Query, QueryResult};
 
 /// Most writes of one group that wait for caches.
 const MAX_WAITING: usize = 4096;
@@ -46,7 +46,12 @@ impl ClientWrite {
 
 impl Group {
     /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
-    pub(super) fn with_grant(&self, query: &Query, answer: Answer, cx: &mut GroupContext) -> Answer {
+    pub(super) fn with_grant(
+        &self,
+        query: &Query,
+        answer: QueryResult,
+        cx: &mut GroupContext,
+    ) -> QueryResult {
         let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
         let mut key = KeyFingerprint::of(key);
         let may_change = !lead.waits.writes.is_empty() || self.proposals.may_change(key);
@@ -54,12 +59,17 @@ impl Group {
             && (!may_change || planted(Mutation::GrantBesideWrite))
             && cx.caches.has_room(cx.memory.usage().limit);
         match answer {
-            Answer::Entry(entry) if grants => {
+            QueryResult::Entry(entry) if grants => {
                 if entry.is_none() && planted(Mutation::AbsenceNotRecalled) {
                     key = KeyFingerprint::MAX;
                 }
                 let lease = cx.caches.grant((self.partition, key), (*holder, *read), cx.now, &mut cx.rng);
-                Answer::Granted(Box::new(CacheGrant { entry, node: cx.me, partition: self.partition, lease }))
+                QueryResult::Granted(Box::new(CacheGrant {
+                    entry,
+                    node: cx.me,
+                    partition: self.partition,
+                    lease,
+                }))
             }
             answer => answer,
         }

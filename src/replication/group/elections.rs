@@ -21,7 +21,7 @@ use rand::RngExt;
 use super::messages::TRANSFER_CONTEXT;
 use super::replicas::Replicas;
 use super::{Group, GroupContext, RawRaft};
-use crate::{DriverConfig, Output, Refusal};
+use crate::{MultiRaftConfig, Output, Refusal};
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::{NodeId, ReplicaId};
 use roundtable_core::invariant::{Checked, ensure};
@@ -222,7 +222,7 @@ impl ElectionState {
         true
     }
 
-    pub(super) fn check_invariants(&self, replicas: &Replicas, config: &DriverConfig) -> Checked {
+    pub(super) fn check_invariants(&self, replicas: &Replicas, config: &MultiRaftConfig) -> Checked {
         let (min, max) = election_bounds(config);
         ensure!((min..max).contains(&self.timeout_ticks), replicas.are_known() || !self.plans_campaign());
         Ok(())
@@ -300,7 +300,7 @@ impl Group {
 }
 
 /// The minimum ticks of silence before a campaign, and the maximum plus one.
-pub(super) fn election_bounds(config: &DriverConfig) -> (usize, usize) {
+pub(super) fn election_bounds(config: &MultiRaftConfig) -> (usize, usize) {
     let min = config.ticks(config.election_min).max(2);
     (min, config.ticks(config.election_max).max(min + 1))
 }

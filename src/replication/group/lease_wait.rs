@@ -19,7 +19,7 @@ use roundtable_core::id::SessionId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::{
-    Answer, Claim, ClaimState, MAX_LEASE_MS, MIN_LOCK_DELAY_MS, Operation, Origin, Reply, SESSION_GUARD,
+    Claim, ClaimState, MAX_LEASE_MS, MIN_LOCK_DELAY_MS, Operation, Origin, QueryResult, Reply, SESSION_GUARD,
     Watch,
 };
 
@@ -87,7 +87,7 @@ impl Group {
     pub(super) fn defer_for_lease(&mut self, operation: &Operation, cx: &GroupContext) -> Option<Reply> {
         let (name, claim, lease_ms, waits) = match operation {
             Operation::Acquire { name, claim, lease_ms, wait, .. } => (name, *claim, *lease_ms, *wait),
-            Operation::Contend { name, claim, lease_ms, wait_ms, .. } => {
+            Operation::AcquireQueued { name, claim, lease_ms, wait_ms, .. } => {
                 (name, *claim, *lease_ms, *wait_ms != Some(0))
             }
             _ => return None,
@@ -108,7 +108,7 @@ impl Group {
 
     fn lacks_claim(&self, name: &[u8], claim: Claim) -> bool {
         self.machine.look(&Watch::Claim { name: name.to_vec(), claim })
-            == Some(Answer::Claim(ClaimState::Gone))
+            == Some(QueryResult::Claim(ClaimState::Gone))
     }
 
     /// What is left of the longest wait that this leader has imposed, in milliseconds.

@@ -11,7 +11,7 @@ use super::{GroupContext, RawRaft};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_state_machine::{Answer, StateMachine};
+use roundtable_state_machine::{QueryResult, StateMachine};
 
 /// The most readers of one group.
 const MAX_READERS: usize = 8;
@@ -41,7 +41,7 @@ impl LogReaders {
         }
         self.0.retain(|other, (_, until)| *other != reader && cx.now < *until);
         let Some(entries) = raw.store().applied_after(after) else {
-            return cx.answer(request, Answer::Log(None));
+            return cx.answer(request, QueryResult::Log(None));
         };
         if keep {
             if self.0.len() >= MAX_READERS {
@@ -53,7 +53,7 @@ impl LogReaders {
             .filter(|entry| entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty())
             .map(|entry| (entry.index, &entry.data[..]));
         let page = machine.page_of(commands, applied);
-        cx.answer(request, Answer::Log(Some(page)));
+        cx.answer(request, QueryResult::Log(Some(page)));
     }
 
     /// The index after which the log must stay for readers, if there are any.

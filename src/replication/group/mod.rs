@@ -73,7 +73,7 @@ use raft::{RawNode, StateRole};
 use super::config::{Roster, VoterConfig};
 use super::context::GroupContext;
 use super::log::{self, ReplicaLog};
-use super::{DriverConfig, Refusal};
+use super::{MultiRaftConfig, Refusal};
 use crate::durable::HardState;
 pub use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
@@ -263,7 +263,7 @@ impl Group {
 }
 
 /// Raft's settings for a replica. The driver replaces Raft's clock and random numbers: see `elections`.
-fn raft_config(id: ReplicaId, log: &ReplicaLog, config: &DriverConfig) -> raft::Config {
+fn raft_config(id: ReplicaId, log: &ReplicaLog, config: &MultiRaftConfig) -> raft::Config {
     let (election_min, election_max) = elections::election_bounds(config);
     raft::Config {
         id: id.0,

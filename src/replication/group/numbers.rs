@@ -87,7 +87,7 @@ impl Group {
 
     /// Before a lock is granted: lets the partition continue above all known numbers.
     pub(super) fn raise_before_grant(&mut self, operation: &Operation, cx: &mut GroupContext) {
-        if matches!(operation, Operation::Acquire { .. } | Operation::Contend { .. })
+        if matches!(operation, Operation::Acquire { .. } | Operation::AcquireQueued { .. })
             && self.machine.highest() < cx.issued
         {
             let above = cx.issued;

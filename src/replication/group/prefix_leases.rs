@@ -22,7 +22,8 @@ use super::{Group, GroupContext};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::{
-    Answer, ChangesPage, ChangesQuery, Database, Key, Operation, PrefixLease, Query, Selection, Step, Target,
+    ChangesPage, ChangesQuery, Database, Key, Operation, PrefixLease, Query, QueryResult, Selection, Step,
+    Target,
 };
 
 /// The most leases of one group. Further readers get none.
@@ -157,7 +158,7 @@ impl Group {
         let lease_ms = u32::try_from(table.turns.offer().as_millis()).unwrap_or(u32::MAX);
         let page =
             ChangesPage { lease_ms, ..lead.changes_page(&query, applied, &self.machine, time, cx.now) };
-        cx.answer(request, Answer::Changed(page.into()));
+        cx.answer(request, QueryResult::Changed(page.into()));
     }
 
     /// Responds to the readers whose leases have taken effect or ended, and proposes the writes that may pass now.

@@ -25,7 +25,7 @@ use crate::{Outcome, Refusal};
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, Database, MAX_WAITERS, Position, Query, StateMachine, Watch};
+use roundtable_state_machine::{Database, MAX_WAITERS, Position, Query, QueryResult, StateMachine, Watch};
 
 /// Maximum number of reads of one group that wait for a round.
 const MAX_READS: usize = 4096;
@@ -153,14 +153,14 @@ impl WaitingRequests {
 
 impl Group {
     /// Reads a key under the leader lease, if that changes nothing in the group. Most reads end here, and need no pass.
-    pub(crate) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<Answer> {
+    pub(crate) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<QueryResult> {
         let is_plain = matches!(query, Query::Get { .. } | Query::GetIn { .. } | Query::Head { .. })
             && !self.machine.shows_time(query);
         if is_plain && self.may_answer(cx) { self.machine.read(query, self.machine.time()) } else { None }
     }
 
     /// Answers any query about given keys under the leader lease. `None`: it would have to wait.
-    pub(crate) fn read_at_once(&mut self, query: &Query, cx: &GroupContext) -> Option<Answer> {
+    pub(crate) fn read_at_once(&mut self, query: &Query, cx: &GroupContext) -> Option<QueryResult> {
         let is_quick = !self.machine.is_slow(query, cx.slicer.config.slice_us);
         (is_quick && self.may_answer(cx)).then(|| self.answer_now(query, cx))?
     }
@@ -172,13 +172,15 @@ impl Group {
     }
 
     /// Answers from the current state. `None`: a transaction is changing a key.
-    fn answer_now(&mut self, query: &Query, cx: &GroupContext) -> Option<Answer> {
+    fn answer_now(&mut self, query: &Query, cx: &GroupContext) -> Option<QueryResult> {
         // Without new commands the state's own time stands still, and so would the times to live.
         let stamp = if self.machine.shows_time(query) { self.stamp(cx) } else { None };
         match self.machine.read(query, stamp.unwrap_or_else(|| self.machine.time()))? {
-            Answer::Stamps { stamps, .. } => Some(Answer::Stamps { term: self.raw.raft.term, stamps }),
-            Answer::LockDelay { left_ms } => {
-                Some(Answer::LockDelay { left_ms: left_ms.max(self.lease_wait_ms(cx.now)) })
+            QueryResult::Stamps { stamps, .. } => {
+                Some(QueryResult::Stamps { term: self.raw.raft.term, stamps })
+            }
+            QueryResult::LockDelay { left_ms } => {
+                Some(QueryResult::LockDelay { left_ms: left_ms.max(self.lease_wait_ms(cx.now)) })
             }
             answer => Some(answer),
         }
@@ -206,13 +208,13 @@ impl Group {
     }
 
     /// Cancels a wait. If it was for the keys of a prefix, returns the answer that says how far none has changed.
-    pub(crate) fn cancel(&mut self, request: u64) -> Option<Answer> {
+    pub(crate) fn cancel(&mut self, request: u64) -> Option<QueryResult> {
         let index = self.applied();
         let lead = self.lead.as_mut()?;
         let is_quiet =
             lead.waits.change_waits.iter().any(|wait| wait.request == request && wait.is_quiet_prefix());
         lead.waits.cancel(request);
-        is_quiet.then(|| Answer::Changes {
+        is_quiet.then(|| QueryResult::Changes {
             position: Position { term: lead.term, index },
             changes: Some(Vec::new()),
         })
@@ -352,7 +354,7 @@ impl Group {
             }
             ReadRequest::Query(query) | ReadRequest::QueryAfter(_, query) => {
                 let answer = self.answer_now(&query, cx).map(|answer| self.with_grant(&query, answer, cx));
-                if let Some(Answer::HomeClock(clock)) = &answer {
+                if let Some(QueryResult::HomeClock(clock)) = &answer {
                     self.log_time(clock.time, cx);
                 }
                 match answer {
@@ -403,7 +405,7 @@ impl Group {
         {
             return cx.refuse(request, Refusal::Overloaded);
         }
-        cx.answer(request, Answer::Names { names, listing });
+        cx.answer(request, QueryResult::Names { names, listing });
     }
 
     /// Whether a transaction holds a key by this lock or an older one.

@@ -21,8 +21,8 @@ use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::{
-    Activity, Answer, Bookmark, ChangesPage, ChangesQuery, Command, Entry, Key, KeyBytes, KeyEvent,
-    MAX_EVENTS, MAX_RECORDED_KEYS, MAX_SCAN_BYTES, PartitionTime, Position, Query, Reply, StateMachine,
+    Activity, Bookmark, ChangesPage, ChangesQuery, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS,
+    MAX_RECORDED_KEYS, MAX_SCAN_BYTES, PartitionTime, Position, Query, QueryResult, Reply, StateMachine,
     Target,
 };
 
@@ -95,10 +95,10 @@ pub(super) enum EventInterest {
 
 impl EventInterest {
     /// The answer that tells a watcher to start over at this position, because earlier changes are not known.
-    fn begin(&self, position: Position) -> Answer {
+    fn begin(&self, position: Position) -> QueryResult {
         match self {
-            Self::Keys(_) => Answer::Changes { position, changes: None },
-            Self::AllEvents => Answer::Events { position, events: Vec::new() },
+            Self::Keys(_) => QueryResult::Changes { position, changes: None },
+            Self::AllEvents => QueryResult::Events { position, events: Vec::new() },
         }
     }
 
@@ -180,19 +180,19 @@ impl RecentChanges {
         after: u64,
         now: Position,
         machine: &StateMachine,
-    ) -> Option<Answer> {
+    ) -> Option<QueryResult> {
         match wanted {
             EventInterest::Keys(_) if machine.is_between_pieces() => None,
             EventInterest::Keys(_) if after < self.from => Some(wanted.begin(now)),
             EventInterest::Keys(prefix) => {
                 let (index, changes) = self.changes(prefix, after, now.index, machine);
                 let position = Position { index, ..now };
-                (!changes.is_empty()).then_some(Answer::Changes { position, changes: Some(changes) })
+                (!changes.is_empty()).then_some(QueryResult::Changes { position, changes: Some(changes) })
             }
             EventInterest::AllEvents if after < self.events.from => Some(wanted.begin(now)),
             EventInterest::AllEvents => {
                 let events = self.events.after(after, wanted);
-                (!events.is_empty()).then_some(Answer::Events { position: now, events })
+                (!events.is_empty()).then_some(QueryResult::Events { position: now, events })
             }
         }
     }
@@ -223,7 +223,7 @@ impl RecentChanges {
                 Query::Get { key: key_of }
             };
             let entry = match machine.query(&query) {
-                Answer::Entry(entry) => entry,
+                QueryResult::Entry(entry) => entry,
                 _ => None,
             };
             bytes += key.len() + entry.as_ref().map_or(0, |entry| entry.value.len());

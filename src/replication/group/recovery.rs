@@ -345,7 +345,9 @@ impl Group {
             self.raw.store().unapplied().map(convert::from_proto_entry).filter(|entry| !entry.config);
         let leases =
             entries.filter_map(|entry| match codec::decode::<Command>(&entry.data).ok()?.operation {
-                Operation::Acquire { lease_ms, .. } | Operation::Contend { lease_ms, .. } => Some(lease_ms),
+                Operation::Acquire { lease_ms, .. } | Operation::AcquireQueued { lease_ms, .. } => {
+                    Some(lease_ms)
+                }
                 _ => None,
             });
         leases.fold(self.machine.longest_lease_ms(), u64::max)

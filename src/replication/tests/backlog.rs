@@ -7,7 +7,7 @@ const LARGE: usize = 1024 * 1024 - 1024;
 
 /// A leader that has just sent a snapshot to a learner, 100 ms away.
 fn sending() -> (Sim, NodeId, NodeId) {
-    let mut sim = Sim::new(1, 1, DriverConfig::default());
+    let mut sim = Sim::new(1, 1, MultiRaftConfig::default());
     let (a, b) = (sim.start(1), sim.start(2));
     sim.run(ms(100));
     sim.keep_frames = true;

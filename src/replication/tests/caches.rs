@@ -7,13 +7,13 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds};
 use roundtable_state_machine::{
-    Answer, CacheRenewal, CacheRenewed, Imported, KeyFingerprint, LeaseRequest, Operation, Query, Watch,
+    CacheRenewal, CacheRenewed, Imported, KeyFingerprint, LeaseRequest, Operation, Query, QueryResult, Watch,
 };
 use roundtable_wire::raft::{Body, GroupMessage, RaftKind, RaftMessage};
 
 const REQUEST: u64 = 1 << 40;
 
-fn answer(sim: &mut Sim, at: NodeId) -> Answer {
+fn answer(sim: &mut Sim, at: NodeId) -> QueryResult {
     sim.settle(at);
     sim.run_while(ms(100), |sim| !sim.outcomes.contains_key(&REQUEST));
     match sim.outcomes.remove(&REQUEST) {
@@ -25,13 +25,13 @@ fn answer(sim: &mut Sim, at: NodeId) -> Answer {
 fn is_granted(sim: &mut Sim, at: NodeId, key: &str, read: u64) -> bool {
     let now = sim.now;
     sim.driver(at).read(P, REQUEST, Query::GetCached { key: key.into(), holder: 0, read }, now);
-    matches!(answer(sim, at), Answer::Granted(_))
+    matches!(answer(sim, at), QueryResult::Granted(_))
 }
 
 fn renew(sim: &mut Sim, at: NodeId, renewal: CacheRenewal) -> CacheRenewed {
     let now = sim.now;
     sim.driver(at).renew_cache(REQUEST, CacheRenewal { partitions: vec![P], ..renewal }, now);
-    let Answer::CacheRenewed(renewed) = answer(sim, at) else { panic!() };
+    let QueryResult::CacheRenewed(renewed) = answer(sim, at) else { panic!() };
     renewed
 }
 

@@ -9,11 +9,11 @@ use rand::seq::IteratorRandom;
 
 use super::history::{BRIEF, BRIEF_TTL, COUNT, MORTAL, SWAPPED};
 use super::sim::{Call, Faults, Sim, ms};
-use crate::{Change, DriverConfig, Role};
+use crate::{Change, MultiRaftConfig, Role};
 use roundtable_core::id::{NodeId, PartitionId, SessionId, Version};
 use roundtable_core::seeds::seeds;
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, Operation, Query};
+use roundtable_state_machine::{Operation, Query, QueryResult};
 
 const KEYS: u8 = 4;
 /// Number of seeds in every test run.
@@ -28,8 +28,8 @@ const SESSION_REGRESSION_SEEDS: [u64; 1] = [3183];
 /// its own vote alone that led twice in one term (311); a log that was truncated while Raft still needed it (447).
 const DISK_REGRESSION_SEEDS: [u64; 3] = [0, 311, 447];
 
-fn small_log() -> DriverConfig {
-    DriverConfig { log_entries: 24, log_entries_cap: 64, ..DriverConfig::default() }
+fn small_log() -> MultiRaftConfig {
+    MultiRaftConfig { log_entries: 24, log_entries_cap: 64, ..MultiRaftConfig::default() }
 }
 
 /// The features of a run.
@@ -62,7 +62,7 @@ impl Chaos {
         // Large snapshots are saved beside the batches: sometimes all of them count as large.
         let batch_snapshot_bytes = if seed.is_multiple_of(3) { usize::MAX } else { 0 };
         let durable = scenario == Scenario::Disks;
-        let mut sim = Sim::new(seed, 2, DriverConfig { batch_snapshot_bytes, durable, ..small_log() });
+        let mut sim = Sim::new(seed, 2, MultiRaftConfig { batch_snapshot_bytes, durable, ..small_log() });
         sim.tracing = tracing;
         let count = sim.rng.random_range(3..=5u8);
         for number in 1..=count {
@@ -488,7 +488,7 @@ impl Chaos {
         self.sim.run(ms(100));
         let state = self.sim.nodes[&leader].driver.state(partition).unwrap();
         let count = match state.query(&Query::Get { key: COUNT.to_vec() }) {
-            Answer::Entry(Some(entry)) => std::str::from_utf8(&entry.value).unwrap().parse().unwrap(),
+            QueryResult::Entry(Some(entry)) => std::str::from_utf8(&entry.value).unwrap().parse().unwrap(),
             _ => 0,
         };
         self.sim.history.check_count(partition, count);

@@ -2,7 +2,7 @@
 
 use super::sim::{Sim, ms};
 use super::{P, cluster_with};
-use crate::{DriverConfig, Output, Write};
+use crate::{MultiRaftConfig, Output, Write};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::mutation::{Mutation, finds};
 
@@ -10,7 +10,7 @@ const PARTITIONS: u32 = 4;
 
 /// Three durable nodes that have just written a key to each partition.
 fn written() -> (Sim, Vec<NodeId>) {
-    let config = DriverConfig { durable: true, ..DriverConfig::default() };
+    let config = MultiRaftConfig { durable: true, ..MultiRaftConfig::default() };
     let (mut sim, nodes) = cluster_with(1, PARTITIONS, 3, config);
     for partition in (0..PARTITIONS).map(PartitionId) {
         sim.put(nodes[0], partition, b"key", b"value");

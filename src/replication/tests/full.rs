@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::sim::{Sim, ms};
 use super::{P, cluster_with, is_written};
-use crate::{DriverConfig, Outcome, Refusal, Role};
+use crate::{MultiRaftConfig, Outcome, Refusal, Role};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::seeds::seeds;
 use roundtable_state_machine::logged::Change;
@@ -17,7 +17,7 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn durable(seed: u64, partitions: u32) -> (Sim, Vec<NodeId>) {
     let (mut sim, nodes) =
-        cluster_with(seed, partitions, 3, DriverConfig { durable: true, ..DriverConfig::default() });
+        cluster_with(seed, partitions, 3, MultiRaftConfig { durable: true, ..MultiRaftConfig::default() });
     sim.run(ms(700 + seed * 37));
     (sim, nodes)
 }

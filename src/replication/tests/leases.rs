@@ -6,8 +6,8 @@ use crate::{Outcome, Refusal};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_state_machine::logged::{Change, Condition};
 use roundtable_state_machine::{
-    Answer, LeaseMode, LeaseRequest, LeaseScope, Operation, Origin, Part, PartitionMark, PartitionTime,
-    Query, Reply, Transacted, TransactionId, Watch,
+    LeaseMode, LeaseRequest, LeaseScope, Operation, Origin, Part, PartitionMark, PartitionTime, Query,
+    QueryResult, Reply, Transacted, TransactionId, Watch,
 };
 
 /// Asks for a lease of one second on the key, or ends it.
@@ -29,7 +29,9 @@ fn watch(sim: &mut Sim, at: NodeId, watch: Watch) -> u64 {
 fn change(sim: &mut Sim, at: NodeId, holder: u32) -> Outcome {
     let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
     let version = match sim.driver(at).state(P).unwrap().query(&Query::Get { key: b"key".to_vec() }) {
-        Answer::Entry(entry) => entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version)),
+        QueryResult::Entry(entry) => {
+            entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version))
+        }
         other => panic!("{other:?}"),
     };
     let key = b"key".to_vec();
@@ -51,7 +53,7 @@ fn is_refused(outcome: &Outcome) -> bool {
 }
 
 fn has_lease(sim: &Sim, request: u64) -> bool {
-    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: Answer::Lease { .. }, .. }))
+    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: QueryResult::Lease { .. }, .. }))
 }
 
 #[test]
@@ -176,7 +178,7 @@ fn lease(sim: &mut Sim, at: NodeId, holder: u32, rank: Option<u64>, mode: LeaseM
 
 fn granted(sim: &Sim, request: u64) -> Option<PartitionMark> {
     match sim.outcomes.get(&request)? {
-        Outcome::Answer { answer: Answer::Lease { mark, .. }, .. } => Some(*mark),
+        Outcome::Answer { answer: QueryResult::Lease { mark, .. }, .. } => Some(*mark),
         other => panic!("{other:?}"),
     }
 }

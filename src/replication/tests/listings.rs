@@ -8,8 +8,8 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_state_machine::logged::Change;
 use roundtable_state_machine::{
-    Abort, Activity, Answer, Bookmark, ChangesPage, ChangesQuery, Database, Key, MAX_RECORDED_KEYS,
-    Operation, Part, PartitionTime, PrefixLease, Query, Reply, Selection, Transacted, TransactionId,
+    Abort, Activity, Bookmark, ChangesPage, ChangesQuery, Database, Key, MAX_RECORDED_KEYS, Operation, Part,
+    PartitionTime, PrefixLease, Query, QueryResult, Reply, Selection, Transacted, TransactionId,
 };
 
 /// A listing of the prefix `a/` in all databases.
@@ -50,7 +50,9 @@ impl Reader {
 
     fn page(&mut self, request: u64) -> Option<ChangesPage> {
         let outcome = self.sim.outcomes.remove(&request)?;
-        let Outcome::Answer { answer: Answer::Changed(page), .. } = outcome else { panic!("{outcome:?}") };
+        let Outcome::Answer { answer: QueryResult::Changed(page), .. } = outcome else {
+            panic!("{outcome:?}")
+        };
         self.after = Some(page.bookmark.clone());
         Some(*page)
     }

@@ -13,7 +13,7 @@ fn read_log(sim: &mut Sim, at: NodeId, after: Option<u64>, keep: bool) -> Outcom
 }
 
 fn page(outcome: Outcome) -> Option<LogPage> {
-    let Outcome::Answer { answer: Answer::Log(page), .. } = outcome else { panic!("{outcome:?}") };
+    let Outcome::Answer { answer: QueryResult::Log(page), .. } = outcome else { panic!("{outcome:?}") };
     page
 }
 

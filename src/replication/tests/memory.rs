@@ -2,7 +2,7 @@
 
 use super::sim::{Sim, ms};
 use super::{P, apply_change, cluster, cluster_with, is_written};
-use crate::{Change, DriverConfig, Outcome, Refusal};
+use crate::{Change, MultiRaftConfig, Outcome, Refusal};
 use roundtable_core::id::{FencingToken, PartitionId, SessionId};
 use roundtable_core::level::Level;
 use roundtable_core::seeds::seeds;
@@ -117,7 +117,8 @@ fn a_node_takes_only_the_replicas_that_leave_room_for_writes() {
 
 #[test]
 fn a_voter_that_returns_to_more_data_than_it_can_hold_stops_no_writes() {
-    let (mut sim, nodes) = cluster_with(1, 1, 3, DriverConfig { durable: true, ..DriverConfig::default() });
+    let (mut sim, nodes) =
+        cluster_with(1, 1, 3, MultiRaftConfig { durable: true, ..MultiRaftConfig::default() });
     sim.crash(nodes[2]);
     for key in 0..40 {
         sim.put(nodes[0], P, &[key], &vec![0; 100_000]);
@@ -160,7 +161,7 @@ fn a_node_refuses_a_replica_that_alone_exceeds_its_memory_limit_and_the_leader_s
 /// A damaged replica never reports free memory.
 #[test]
 fn a_damaged_replica_at_its_memory_limit_blocks_no_writes() {
-    let config = DriverConfig { durable: true, ..DriverConfig::default() };
+    let config = MultiRaftConfig { durable: true, ..MultiRaftConfig::default() };
     let (mut sim, nodes) = cluster_with(1, 1, 3, config);
     assert!(is_written(Some(&put(&mut sim, b"key", b"value"))));
     sim.driver(nodes[2]).set_memory_limit(0);

@@ -31,22 +31,22 @@ use std::time::Duration;
 use history::{BRIEF, COUNT};
 use sim::{Sim, ms};
 
-use crate::{Change, ChangeError, DriverConfig, Outcome, Output, Refusal, Role, Write};
+use crate::{Change, ChangeError, MultiRaftConfig, Outcome, Output, Refusal, Role, Write};
 use roundtable_core::codec;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::mutation::{Mutation, finds};
 use roundtable_core::seeds::seeds;
-use roundtable_state_machine::{Answer, Operation, Query};
+use roundtable_state_machine::{Operation, Query, QueryResult};
 use roundtable_wire::raft::{Body, GroupMessage};
 
 const P: PartitionId = PartitionId(0);
 
 /// Starts `count` nodes, all voters of all groups.
 fn cluster(seed: u64, partitions: u32, count: u8) -> (Sim, Vec<NodeId>) {
-    cluster_with(seed, partitions, count, DriverConfig::default())
+    cluster_with(seed, partitions, count, MultiRaftConfig::default())
 }
 
-fn cluster_with(seed: u64, partitions: u32, count: u8, config: DriverConfig) -> (Sim, Vec<NodeId>) {
+fn cluster_with(seed: u64, partitions: u32, count: u8, config: MultiRaftConfig) -> (Sim, Vec<NodeId>) {
     let mut sim = Sim::new(seed, partitions, config);
     let nodes: Vec<_> = (1..=count).map(|number| sim.start(number)).collect();
     for partition in (0..partitions).map(PartitionId) {
@@ -99,7 +99,7 @@ fn followers_apply_within_a_tick_without_further_entries() {
         let (mut sim, nodes) = cluster(seed, 1, 3);
         for number in 1..=20u8 {
             sim.put(nodes[0], P, &[number], b"value");
-            sim.run(DriverConfig::default().tick + ms(5));
+            sim.run(MultiRaftConfig::default().tick + ms(5));
             for node in &nodes {
                 assert_eq!(sim.driver(*node).state(P).unwrap().len(), usize::from(number));
             }
@@ -292,7 +292,7 @@ fn a_change_based_on_another_configuration_is_refused() {
 #[test]
 fn a_new_replica_receives_megabytes_in_chunks() {
     for (seed, loss) in [(1, 0.0), (2, 0.15)] {
-        let mut sim = Sim::new(seed, 1, DriverConfig::default());
+        let mut sim = Sim::new(seed, 1, MultiRaftConfig::default());
         let a = sim.start(1);
         sim.run(ms(100));
         // More than one message can ever hold.
@@ -323,12 +323,12 @@ fn a_new_replica_receives_megabytes_in_chunks() {
 /// What is written during a transfer must stay in the log, or the new replica would need one snapshot after the other.
 #[test]
 fn a_large_partition_gets_a_new_replica_while_it_is_written_to() {
-    let config = DriverConfig {
+    let config = MultiRaftConfig {
         log_entries: 20,
         log_bytes: 4_000,
         log_entries_cap: 50,
         log_bytes_cap: 10_000,
-        ..DriverConfig::default()
+        ..MultiRaftConfig::default()
     };
     let mut sim = Sim::new(1, 1, config);
     let a = sim.start(1);
@@ -489,7 +489,7 @@ fn a_retry_after_an_unknown_outcome_is_applied_once() {
     assert_eq!((sim.counts["increments"], sim.counts["answered again"]), (1, 1));
     sim.history.check_count(P, 1);
     let answer = sim.driver(leader).state(P).unwrap().query(&Query::Get { key: COUNT.to_vec() });
-    assert!(matches!(answer, Answer::Entry(Some(entry)) if entry.value == b"1"));
+    assert!(matches!(answer, QueryResult::Entry(Some(entry)) if entry.value == b"1"));
 }
 
 fn leads(sim: &Sim, node: NodeId) -> bool {
@@ -599,7 +599,7 @@ fn idle_groups_share_frames() {
 #[ignore = "slow"]
 fn survivors_take_over_at_once_even_after_restarts() {
     for seed in [5, 21].into_iter().take(seeds(1).end.min(2) as usize) {
-        let config = DriverConfig { durable: true, ..DriverConfig::default() };
+        let config = MultiRaftConfig { durable: true, ..MultiRaftConfig::default() };
         let (mut sim, nodes) = cluster_with(seed, 8, 3, config);
         for (victim, next) in [(0, 1), (1, 2), (2, 0)] {
             let (victim, next) = (nodes[victim], nodes[next]);
@@ -634,7 +634,7 @@ fn survivors_take_over_at_once_even_after_restarts() {
 
 #[test]
 fn saving_a_state_also_saves_the_unapplied_entries() {
-    let config = DriverConfig { durable: true, ..DriverConfig::default() };
+    let config = MultiRaftConfig { durable: true, ..MultiRaftConfig::default() };
     let (mut sim, nodes) = cluster_with(3, 1, 3, config);
     sim.run(ms(500));
     // The leader's messages are lost, so its proposals are not committed.

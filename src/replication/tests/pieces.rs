@@ -31,7 +31,7 @@ impl Staging {
         Self { sim, nodes, request: 1 << 40, lock: None }
     }
 
-    fn ask(&mut self, at: usize, ask: impl FnOnce(&mut crate::Driver, u64)) -> u64 {
+    fn ask(&mut self, at: usize, ask: impl FnOnce(&mut crate::MultiRaft, u64)) -> u64 {
         self.request += 1;
         ask(self.sim.driver(self.nodes[at]), self.request);
         self.sim.settle(self.nodes[at]);
@@ -105,14 +105,14 @@ fn creating() -> Part {
     Part { conditions: Vec::new(), changes: changes.collect() }
 }
 
-fn keys_in(answer: &Answer) -> u64 {
+fn keys_in(answer: &QueryResult) -> u64 {
     match answer {
-        Answer::Sizes { sizes, .. } => sizes.iter().map(|size| size.keys).sum(),
-        Answer::Contents { keys, .. } => *keys,
-        Answer::Keys { keys, .. } | Answer::Names { names: keys, .. } => keys.len() as u64,
-        Answer::Page { entries, .. } | Answer::Listed { entries, .. } => entries.len() as u64,
-        Answer::Entries(entries) => entries.iter().filter(|(_, entry)| entry.is_some()).count() as u64,
-        Answer::Changes { changes: Some(changes), .. } => changes.len() as u64,
+        QueryResult::Sizes { sizes, .. } => sizes.iter().map(|size| size.keys).sum(),
+        QueryResult::Contents { keys, .. } => *keys,
+        QueryResult::Keys { keys, .. } | QueryResult::Names { names: keys, .. } => keys.len() as u64,
+        QueryResult::Page { entries, .. } | QueryResult::Listed { entries, .. } => entries.len() as u64,
+        QueryResult::Entries(entries) => entries.iter().filter(|(_, entry)| entry.is_some()).count() as u64,
+        QueryResult::Changes { changes: Some(changes), .. } => changes.len() as u64,
         other => panic!("{other:?}"),
     }
 }
@@ -122,7 +122,8 @@ fn no_read_sees_a_transaction_between_two_pieces() {
     finds(Mutation::ReadsBetweenPieces, || {
         let mut staging = Staging::new();
         let begin = staging.wait(Watch::Prefix { prefix: Vec::new(), after: None });
-        let Outcome::Answer { answer: Answer::Changes { position, .. }, .. } = staging.outcome(begin) else {
+        let Outcome::Answer { answer: QueryResult::Changes { position, .. }, .. } = staging.outcome(begin)
+        else {
             panic!("no position")
         };
         let watch = staging.wait(Watch::Prefix { prefix: Vec::new(), after: Some(position) });

@@ -7,7 +7,9 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_state_machine::collection::{Action, When};
 use roundtable_state_machine::logged::{Change, Kind};
-use roundtable_state_machine::{Answer, Edits, KeyEvent, Operation, Part, Position, Verb, Watch, joined};
+use roundtable_state_machine::{
+    Edits, KeyEvent, Operation, Part, Position, QueryResult, Verb, Watch, joined,
+};
 
 /// A request of a watcher, with an id above those of the simulation.
 fn watch(sim: &mut Sim, at: NodeId, after: Option<Position>) -> u64 {
@@ -23,7 +25,7 @@ fn watch(sim: &mut Sim, at: NodeId, after: Option<Position>) -> u64 {
 type Changed = Option<Vec<(Vec<u8>, bool)>>;
 
 fn answer(sim: &Sim, request: u64) -> (Position, Changed) {
-    let Some(Outcome::Answer { answer: Answer::Changes { position, changes }, .. }) =
+    let Some(Outcome::Answer { answer: QueryResult::Changes { position, changes }, .. }) =
         sim.outcomes.get(&request)
     else {
         panic!("{:?}", sim.outcomes.get(&request));
@@ -95,7 +97,9 @@ fn changes_of_other_keys_never_make_a_watcher_list_again() {
     let begin = answer(&sim, first).0;
     let quiet = watch(&mut sim, leader, Some(begin));
     change_others(&mut sim);
-    let Some(Answer::Changes { position, changes }) = sim.driver(leader).end_wait(quiet) else { panic!() };
+    let Some(QueryResult::Changes { position, changes }) = sim.driver(leader).end_wait(quiet) else {
+        panic!()
+    };
     assert_eq!(changes, Some(Vec::new()));
     let waiting = watch(&mut sim, leader, Some(position));
     change_others(&mut sim);
@@ -115,7 +119,7 @@ fn events_of(sim: &mut Sim, at: NodeId, watch: Watch) -> (Position, Vec<(String,
     sim.settle(at);
     sim.run(ms(300));
     match sim.outcomes.get(&request) {
-        Some(Outcome::Answer { answer: Answer::Events { position, events }, .. }) => {
+        Some(Outcome::Answer { answer: QueryResult::Events { position, events }, .. }) => {
             let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
             (*position, events.iter().map(|(key, event)| (text(&key.name), *event)).collect())
         }

@@ -9,9 +9,9 @@ use rand::rngs::StdRng;
 
 use super::sim::{Sim, ms};
 use super::{P, apply_change, cluster_with, grow};
-use crate::{Change, ChangeError, Driver, DriverConfig, Outcome, RecoverError, Role};
+use crate::{Change, ChangeError, MultiRaft, MultiRaftConfig, Outcome, RecoverError, Role};
 use roundtable_core::id::{FencingToken, NodeId, PartitionId, SessionId};
-use roundtable_state_machine::{Answer, Claim, LockMode, Operation, Reply};
+use roundtable_state_machine::{Claim, LockMode, Operation, QueryResult, Reply};
 use roundtable_wire::raft::LogEntry;
 use roundtable_wire::raft::{Body, GroupMessage};
 
@@ -24,7 +24,7 @@ const ASKED: u64 = 5_500;
 
 /// Three nodes with disks, voters of one partition.
 pub(super) fn three(seed: u64) -> (Sim, [NodeId; 3]) {
-    three_with(seed, &DriverConfig::default())
+    three_with(seed, &MultiRaftConfig::default())
 }
 
 fn three_filled(seed: u64, keys: std::ops::Range<u8>) -> (Sim, [NodeId; 3]) {
@@ -33,8 +33,8 @@ fn three_filled(seed: u64, keys: std::ops::Range<u8>) -> (Sim, [NodeId; 3]) {
     (sim, nodes)
 }
 
-fn three_with(seed: u64, config: &DriverConfig) -> (Sim, [NodeId; 3]) {
-    let (sim, nodes) = cluster_with(seed, 1, 3, DriverConfig { durable: true, ..config.clone() });
+fn three_with(seed: u64, config: &MultiRaftConfig) -> (Sim, [NodeId; 3]) {
+    let (sim, nodes) = cluster_with(seed, 1, 3, MultiRaftConfig { durable: true, ..config.clone() });
     (sim, nodes.try_into().unwrap())
 }
 
@@ -66,7 +66,8 @@ pub(super) fn read_all(sim: &mut Sim, keys: std::ops::Range<u8>) {
             }
             !answered
         });
-        let Outcome::Answer { answer: Answer::Entry(entry), .. } = &sim.outcomes[&request.unwrap()] else {
+        let Outcome::Answer { answer: QueryResult::Entry(entry), .. } = &sim.outcomes[&request.unwrap()]
+        else {
             panic!("not an entry");
         };
         assert_eq!(entry.as_ref().map(|entry| &entry.value[..]), Some(&[b'v', key][..]));
@@ -372,7 +373,7 @@ fn no_voter_is_removed_while_another_one_is_damaged() {
 /// leader crashed. It campaigned, and its process panicked.
 #[test]
 fn a_replica_does_not_campaign_before_its_snapshot_is_on_the_disk() {
-    let config = DriverConfig { log_entries: 8, log_entries_cap: 16, ..DriverConfig::default() };
+    let config = MultiRaftConfig { log_entries: 8, log_entries_cap: 16, ..MultiRaftConfig::default() };
     for seed in 0..6 {
         let (mut sim, [a, b, c]) = three_with(seed, &config);
         fill(&mut sim, 0..5);
@@ -645,7 +646,8 @@ impl AsRef<[u8]> for Owned {
 #[test]
 #[ignore = "slow"]
 fn a_restored_replica_releases_the_bytes_that_were_read() {
-    let (mut sim, nodes) = cluster_with(1, 2, 3, DriverConfig { durable: true, ..DriverConfig::default() });
+    let (mut sim, nodes) =
+        cluster_with(1, 2, 3, MultiRaftConfig { durable: true, ..MultiRaftConfig::default() });
     for number in 0..3_000u32 {
         sim.put(nodes[0], PartitionId(number % 2), &number.to_be_bytes(), b"value");
         if number % 100 == 0 {
@@ -667,7 +669,7 @@ fn a_restored_replica_releases_the_bytes_that_were_read() {
     }
     stored.replicas.get_mut(&PartitionId(1)).unwrap().damaged = true;
     let (config, rng) = (sim.config.clone(), StdRng::seed_from_u64(1));
-    let mut driver = Driver::new(nodes[1], config, rng, sim.now);
+    let mut driver = MultiRaft::new(nodes[1], config, rng, sim.now);
     driver.restore(2, stored, sim.now);
     assert_eq!(Arc::strong_count(&in_use), 1, "bytes that are no longer needed are still referenced");
     let status = driver.group(P).unwrap();

@@ -2,14 +2,14 @@
 
 use super::sim::{Sim, ms};
 use super::{P, apply_change};
-use crate::{Change, DriverConfig};
+use crate::{Change, MultiRaftConfig};
 use roundtable_core::id::NodeId;
 use roundtable_state_machine::Operation;
 use roundtable_wire::raft::Body;
 
 /// A durable node with some keys, for which every snapshot is large.
 fn one() -> (Sim, NodeId) {
-    let config = DriverConfig { durable: true, batch_snapshot_bytes: 0, ..DriverConfig::default() };
+    let config = MultiRaftConfig { durable: true, batch_snapshot_bytes: 0, ..MultiRaftConfig::default() };
     let mut sim = Sim::new(1, 1, config);
     let a = sim.start(1);
     sim.run(ms(100));

@@ -10,12 +10,12 @@ use rand::{RngExt, SeedableRng};
 use super::history::{Before, History, Write};
 use super::transcript::Recorder;
 use crate::{
-    Driver, DriverConfig, GroupStatus, LargeSnapshot, Outcome, Output, Role, Stored, StoredSnapshot,
+    GroupStatus, LargeSnapshot, MultiRaft, MultiRaftConfig, Outcome, Output, Role, Stored, StoredSnapshot,
     Write as DiskWrite,
 };
 use roundtable_core::id::{NodeId, PartitionId, Version};
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, Operation, Query, Reply, Watch};
+use roundtable_state_machine::{Operation, Query, QueryResult, Reply, Watch};
 use roundtable_wire::raft::GroupMessage;
 
 pub(super) fn ms(millis: u64) -> Duration {
@@ -51,7 +51,7 @@ pub(super) struct Disk {
 }
 
 pub(super) struct Node {
-    pub(super) driver: Driver,
+    pub(super) driver: MultiRaft,
     pub(super) paused_until: Timestamp,
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Sim {
     pub(super) seed: u64,
     pub(super) now: Timestamp,
     pub(super) rng: StdRng,
-    pub(super) config: DriverConfig,
+    pub(super) config: MultiRaftConfig,
     pub(super) partitions: u32,
     pub(super) nodes: BTreeMap<NodeId, Node>,
     pub(super) crashed: BTreeSet<NodeId>,
@@ -147,7 +147,7 @@ impl Disk {
 }
 
 impl Sim {
-    pub(super) fn new(seed: u64, partitions: u32, config: DriverConfig) -> Self {
+    pub(super) fn new(seed: u64, partitions: u32, config: MultiRaftConfig) -> Self {
         Self {
             seed,
             now: Timestamp::from_micros(1_000_000),
@@ -188,7 +188,7 @@ impl Sim {
     pub(super) fn start(&mut self, number: u8) -> NodeId {
         let id = node_id(number);
         let rng = StdRng::seed_from_u64(self.seed ^ (u64::from(number) << 32));
-        let mut driver = Driver::new(id, self.config.clone(), rng, self.now);
+        let mut driver = MultiRaft::new(id, self.config.clone(), rng, self.now);
         driver.observe();
         self.disks.insert(id, Disk::default());
         if self.nodes.is_empty() && self.crashed.is_empty() {
@@ -260,7 +260,7 @@ impl Sim {
         disk.incarnation += 1;
         let stored = disk.stored.clone();
         let seed = self.rng.random();
-        let mut driver = Driver::new(id, self.config.clone(), StdRng::seed_from_u64(seed), self.now);
+        let mut driver = MultiRaft::new(id, self.config.clone(), StdRng::seed_from_u64(seed), self.now);
         driver.observe();
         driver.restore(self.partitions, stored, self.now);
         for peer in self.ids() {
@@ -272,7 +272,7 @@ impl Sim {
         self.count("restarts");
     }
 
-    fn enter(&mut self, id: NodeId, driver: Driver) {
+    fn enter(&mut self, id: NodeId, driver: MultiRaft) {
         let node = Node { driver, paused_until: Timestamp::ZERO };
         self.nodes.insert(id, node);
         for peer in self.ids() {
@@ -284,7 +284,7 @@ impl Sim {
         self.nodes.keys().copied().collect()
     }
 
-    pub(super) fn driver(&mut self, id: NodeId) -> &mut Driver {
+    pub(super) fn driver(&mut self, id: NodeId) -> &mut MultiRaft {
         &mut self.nodes.get_mut(&id).unwrap().driver
     }
 
@@ -457,7 +457,7 @@ impl Sim {
             (Call::Put { .. } | Call::Write(_), Outcome::Unknown) => self.count("unknown"),
             (
                 call @ (Call::Get { .. } | Call::Wait { .. }),
-                Outcome::Answer { answer: Answer::Entry(entry), stale: false },
+                Outcome::Answer { answer: QueryResult::Entry(entry), stale: false },
             ) => {
                 let (partition, key, before) = match call {
                     Call::Wait { partition, key, seen, before } => {

@@ -98,7 +98,7 @@ fn put_for_long(sim: &mut Sim, at: NodeId, key: &[u8]) {
 }
 
 /// What the leader answers, once there is one.
-fn ask_leader(sim: &mut Sim, query: &Query) -> Answer {
+fn ask_leader(sim: &mut Sim, query: &Query) -> QueryResult {
     sim.run_while(ms(5000), |sim| sim.leader(P).is_none());
     let (leader, now) = (sim.leader(P).unwrap(), sim.now);
     sim.driver(leader).read(P, 0, query.clone(), now);
@@ -112,14 +112,14 @@ fn ask_leader(sim: &mut Sim, query: &Query) -> Answer {
 
 /// How long a key of `put_for_long` has lived, by the partition's time.
 fn age(sim: &mut Sim, key: &[u8]) -> Duration {
-    let Answer::Entry(Some(entry)) = ask_leader(sim, &Query::Get { key: key.to_vec() }) else {
+    let QueryResult::Entry(Some(entry)) = ask_leader(sim, &Query::Get { key: key.to_vec() }) else {
         panic!("the key is gone");
     };
     LIFE.saturating_sub(ms(entry.ttl_ms.unwrap()))
 }
 
 fn durable_three(seed: u64) -> (Sim, Vec<NodeId>) {
-    cluster_with(seed, 1, 3, DriverConfig { durable: true, ..DriverConfig::default() })
+    cluster_with(seed, 1, 3, MultiRaftConfig { durable: true, ..MultiRaftConfig::default() })
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_time_that_a_later_leader_did_not_know_shortens_nothing() {
 fn the_time_at_which_a_transaction_begins_is_logged() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     sim.run(ms(60_000));
-    let Answer::HomeClock(clock) = ask_leader(&mut sim, &Query::HomeClock) else { panic!("no clock") };
+    let QueryResult::HomeClock(clock) = ask_leader(&mut sim, &Query::HomeClock) else { panic!("no clock") };
     assert!(clock.time.0 >= 60_000);
     assert_eq!(sim.driver(nodes[0]).state(P).unwrap().time(), clock.time);
 }
@@ -196,7 +196,7 @@ fn set_clocks(sim: &mut Sim, nodes: &[NodeId], wrong_ms: &[i64]) {
 
 /// Durable nodes of level 2, with a key that has lived for 20 s.
 fn with_clocks(wrong_ms: &[i64]) -> (Sim, Vec<NodeId>) {
-    let mut sim = Sim::new(1, 1, DriverConfig { durable: true, ..DriverConfig::default() });
+    let mut sim = Sim::new(1, 1, MultiRaftConfig { durable: true, ..MultiRaftConfig::default() });
     let nodes: Vec<_> = (1..).zip(wrong_ms).map(|(number, _)| sim.start(number)).collect();
     sim.run(ms(10));
     if nodes.len() > 1 {
@@ -289,7 +289,7 @@ fn a_single_node_trusts_its_clock_unless_it_is_told_to_ignore_the_time_off() {
             sim.driver(nodes[0]).ignore_time_off();
         }
         // The first read already.
-        let found = ask_leader(&mut sim, &Query::Get { key: b"key".to_vec() }) != Answer::Entry(None);
+        let found = ask_leader(&mut sim, &Query::Get { key: b"key".to_vec() }) != QueryResult::Entry(None);
         assert_eq!(found, ignores);
         // The time is not counted later, against other keys.
         put_for_long(&mut sim, nodes[0], b"new");

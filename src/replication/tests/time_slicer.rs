@@ -80,7 +80,10 @@ fn reads_and_other_partitions_go_on_during_long_computations() {
     assert_eq!(answered, [false, false, false, true, true]);
     run_background(&mut sim, 2);
     let Outcome::Reply(Reply::Edited(edited)) = sim.outcomes[&edit].clone() else { panic!("not edited") };
-    assert_eq!(sim.outcomes[&tried], Outcome::Answer { answer: Answer::Tried(vec![edited]), stale: false });
+    assert_eq!(
+        sim.outcomes[&tried],
+        Outcome::Answer { answer: QueryResult::Tried(vec![edited]), stale: false }
+    );
     assert_eq!(sim.outcomes[&later], Outcome::Reply(Reply::Deleted { existed: true }));
     assert_equal(&mut sim, &nodes);
 }
@@ -160,7 +163,7 @@ fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
         sim.run(ms(10));
     };
     watch(&mut sim, 900, Watch::Prefix { prefix: vec![0], after: None });
-    let Outcome::Answer { answer: Answer::Changes { position, .. }, .. } = sim.outcomes[&900] else {
+    let Outcome::Answer { answer: QueryResult::Changes { position, .. }, .. } = sim.outcomes[&900] else {
         panic!("no position")
     };
     watch(&mut sim, 901, Watch::Prefix { prefix: vec![0], after: Some(position) });
@@ -176,9 +179,9 @@ fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
     });
     assert!(matches!(
         sim.outcomes[&901],
-        Outcome::Answer { answer: Answer::Changes { changes: None, .. }, .. }
+        Outcome::Answer { answer: QueryResult::Changes { changes: None, .. }, .. }
     ));
-    assert!(matches!(sim.outcomes[&902], Outcome::Answer { answer: Answer::Entry(None), .. }));
+    assert!(matches!(sim.outcomes[&902], Outcome::Answer { answer: QueryResult::Entry(None), .. }));
 }
 
 #[test]

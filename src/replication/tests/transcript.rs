@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use super::sim::{Sim, ms, node_id};
 use super::{P, apply_change, grow};
-use crate::{Change, DriverConfig, GroupStatus, Outcome, Output, Role, Write};
+use crate::{Change, GroupStatus, MultiRaftConfig, Outcome, Output, Role, Write};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, Query, Reply};
+use roundtable_state_machine::{Query, QueryResult, Reply};
 use roundtable_wire::raft::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotState};
 
 const NAMES: [char; 5] = ['a', 'b', 'c', 'd', 'e'];
@@ -162,11 +162,11 @@ fn raft(message: &RaftMessage) -> Option<String> {
 fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Reply(Reply::Written { version }) => format!("written, version {}", version.0),
-        Outcome::Answer { answer: Answer::Entry(Some(entry)), stale } => {
+        Outcome::Answer { answer: QueryResult::Entry(Some(entry)), stale } => {
             let old = if *stale { " (may be old)" } else { "" };
             format!("{} is version {}{old}", String::from_utf8_lossy(&entry.value), entry.version.0)
         }
-        Outcome::Answer { answer: Answer::Entry(None), .. } => "no such key".to_owned(),
+        Outcome::Answer { answer: QueryResult::Entry(None), .. } => "no such key".to_owned(),
         Outcome::Refused(refusal) => format!("refused: {refusal}"),
         Outcome::Unknown => "unknown: it may be written".to_owned(),
         other => format!("{other:?}"),
@@ -176,7 +176,7 @@ fn outcome(outcome: &Outcome) -> String {
 /// Runs one scenario; returns its text with the new results.
 fn run(text: &str) -> String {
     let durable = text.lines().any(|line| line == "> durable");
-    let mut sim = Sim::new(1, 1, DriverConfig { durable, ..DriverConfig::default() });
+    let mut sim = Sim::new(1, 1, MultiRaftConfig { durable, ..MultiRaftConfig::default() });
     sim.faults.latency_us = (500, 500);
     sim.disk_latency_us = (1_000, 1_000);
     let mut seen = String::new();

@@ -2,10 +2,10 @@
 
 use super::P;
 use super::sim::{Sim, ms};
-use crate::{DriverConfig, Outcome, Output};
+use crate::{MultiRaftConfig, Outcome, Output};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_core::mutation::{Mutation, finds};
-use roundtable_state_machine::{Answer, Claim, ClaimState, LockMode, Operation, Watch};
+use roundtable_state_machine::{Claim, ClaimState, LockMode, Operation, QueryResult, Watch};
 
 const WAITERS: u64 = 200;
 /// The request id of a claim's wait is its number plus this.
@@ -23,7 +23,7 @@ fn apply(sim: &mut Sim, node: NodeId, operation: Operation) -> (usize, Vec<u64>)
     let granted = std::iter::from_fn(|| driver.poll_output()).filter_map(|output| match output {
         Output::Outcome {
             tag,
-            result: Outcome::Answer { answer: Answer::Claim(ClaimState::Held { .. }), .. },
+            result: Outcome::Answer { answer: QueryResult::Claim(ClaimState::Held { .. }), .. },
         } => Some(tag - WAITS),
         _ => None,
     });
@@ -34,7 +34,7 @@ fn apply(sim: &mut Sim, node: NodeId, operation: Operation) -> (usize, Vec<u64>)
 #[test]
 fn an_entry_costs_only_the_waits_that_it_ends() {
     finds(Mutation::EveryWaiterLooks, || {
-        let mut sim = Sim::new(1, 1, DriverConfig::default());
+        let mut sim = Sim::new(1, 1, MultiRaftConfig::default());
         let (node, name) = (sim.start(1), || b"lock".to_vec());
         for claim in (0..=WAITERS).map(claim) {
             let (mode, note) = (LockMode::Exclusive, Vec::new());

@@ -18,7 +18,7 @@ use crate::world::disk::Remains;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_protocol::NodeEvent;
 use roundtable_replication::Role;
-use roundtable_state_machine::{Answer, Claim, Entry, LockMode, Operation, Query, Reply, StateMachine};
+use roundtable_state_machine::{Claim, Entry, LockMode, Operation, Query, QueryResult, Reply, StateMachine};
 
 /// Longer than a dead member keeps its position on the ring, and than a replica refuses recovery after it heard a
 /// leader.
@@ -49,7 +49,7 @@ impl Known {
 
     fn entry(&self, key: &[u8]) -> Option<Entry> {
         match self.state.query(&Query::Get { key: key.to_vec() }) {
-            Answer::Entry(entry) => entry,
+            QueryResult::Entry(entry) => entry,
             _ => None,
         }
     }
@@ -57,7 +57,7 @@ impl Known {
     /// Some keys without a time to live.
     fn keys(&self, world: &mut World) -> Vec<Vec<u8>> {
         let all = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1000 };
-        let Answer::Page { entries, .. } = self.state.query(&all) else { return Vec::new() };
+        let QueryResult::Page { entries, .. } = self.state.query(&all) else { return Vec::new() };
         let lasting = entries.into_iter().filter(|(_, entry)| entry.ttl_ms.is_none());
         let keys: Vec<_> = lasting.map(|(key, _)| key.to_vec()).collect();
         keys.sample(&mut world.rng, KEYS).cloned().collect()
@@ -89,7 +89,9 @@ impl Simulation {
     fn known(&mut self) -> Partitions {
         let mut partitions = Partitions::new();
         for machine in self.world.machines.values_mut() {
-            let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
+            let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving()) else {
+                continue;
+            };
             for partition in (0..swarm.partitions()).map(PartitionId) {
                 let driver = swarm.driver();
                 if let Some(group) = driver.group(partition).filter(|group| group.role == Role::Leader)
@@ -142,7 +144,7 @@ impl Simulation {
         for (partition, key, done) in self.read(partitions)? {
             let known = &partitions[&partition];
             let is_right = match &done {
-                Done::Answer(Answer::Entry(entry)) => {
+                Done::Answer(QueryResult::Entry(entry)) => {
                     known.has_majority() && is_same(entry.as_ref(), known.entry(&key).as_ref())
                 }
                 _ => !known.has_majority(),
@@ -165,15 +167,15 @@ impl Simulation {
             let known = &partitions[&partition];
             let before = known.entry(&key);
             let is_right = match &done {
-                Done::Answer(Answer::Entry(entry)) if known.is_whole() => {
+                Done::Answer(QueryResult::Entry(entry)) if known.is_whole() => {
                     is_same(entry.as_ref(), before.as_ref())
                 }
                 // If its transaction was still open in what is left, it has been completed again.
-                Done::Answer(Answer::Entry(Some(entry))) => {
+                Done::Answer(QueryResult::Entry(Some(entry))) => {
                     before.is_some_and(|before| entry.version < before.version || entry.value == before.value)
                         || committed.contains(&(key.clone(), entry.value.clone()))
                 }
-                Done::Answer(Answer::Entry(None)) => true,
+                Done::Answer(QueryResult::Entry(None)) => true,
                 _ => false,
             };
             if !is_right {

@@ -29,14 +29,16 @@ impl World {
         nodes.retain(|node| !self.machines[node].is_paused);
         let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
         let swarm = self.swarm_of(node);
-        self.with(node, |core, now| drop(core.grow(swarm, DEPTH.min(core.growth().depth() + 1), now)));
+        self.with(node, |protocol, now| {
+            drop(protocol.grow(swarm, DEPTH.min(protocol.growth().depth() + 1), now))
+        });
     }
 
     /// The furthest that a node knows the swarm to have grown.
     pub(crate) fn growth(&self) -> Growth {
         self.machines
             .values()
-            .filter_map(|machine| Some(machine.core.as_ref()?.growth()))
+            .filter_map(|machine| Some(machine.protocol.as_ref()?.growth()))
             .max()
             .unwrap_or_default()
     }

@@ -16,7 +16,7 @@ use crate::workloads::calls::{Ask, Done};
 use crate::world::machine::Machine;
 use crate::world::{Alarm, MAX_GAIN_PPM, World};
 use roundtable_core::id::PartitionId;
-use roundtable_state_machine::{Answer, Operation, Query};
+use roundtable_state_machine::{Operation, Query, QueryResult};
 
 /// The time to live of the keys that age, in milliseconds.
 const LIFE_MS: u64 = 1_000_000;
@@ -67,7 +67,7 @@ impl Simulation {
         let most = by_clock(self.world.now.since(asked), MAX_GAIN_PPM);
         for (partition, done) in answers.into_iter().enumerate() {
             let left = match &done {
-                Done::Answer(Answer::Entry(Some(entry))) => entry.ttl_ms,
+                Done::Answer(QueryResult::Entry(Some(entry))) => entry.ttl_ms,
                 _ => None,
             };
             let age = left.map(|left| Duration::from_millis(LIFE_MS.saturating_sub(left)));
@@ -130,7 +130,7 @@ impl Simulation {
 /// Whether each running replica knows a leader of its partition.
 fn all_know_leaders(world: &mut World) -> bool {
     let partitions = world.ids();
-    world.machines.values_mut().filter_map(|machine| machine.core.as_mut()?.serving()).all(|swarm| {
+    world.machines.values_mut().filter_map(|machine| machine.protocol.as_mut()?.serving()).all(|swarm| {
         partitions.iter().all(|id| swarm.driver().group(*id).is_none_or(|group| group.leader.is_some()))
     })
 }

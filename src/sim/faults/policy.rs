@@ -17,7 +17,7 @@ const MAX_REMOVALS: u64 = 3;
 impl World {
     /// All decisions that the running nodes know.
     pub(crate) fn policy(&self) -> PlacementPolicy {
-        let known = self.machines.values().filter_map(|machine| machine.core.as_ref()?.policy().ok());
+        let known = self.machines.values().filter_map(|machine| machine.protocol.as_ref()?.policy().ok());
         known.fold(PlacementPolicy::default(), |all, one| all.merged(&one))
     }
 
@@ -25,7 +25,7 @@ impl World {
     pub(crate) fn change_policy(&mut self, asked: NodeId, change: PolicyChange) -> bool {
         let (swarm, mut is_taken) = (self.swarm_of(asked), false);
         if !self.machines[&asked].is_paused {
-            self.with(asked, |core, now| is_taken = core.change_policy(swarm, change, now).is_ok());
+            self.with(asked, |protocol, now| is_taken = protocol.change_policy(swarm, change, now).is_ok());
         }
         is_taken
     }

@@ -251,7 +251,7 @@ impl Storm {
                 world.pause(node, pause);
             }
             Some(Lasting::Wipe(node)) => {
-                if world.core(node).is_some() {
+                if world.protocol(node).is_some() {
                     self.lose(world, node, true);
                 }
             }
@@ -263,7 +263,7 @@ impl Storm {
                     disk.latency_us = GOOD_LATENCY_US;
                 }
             }
-            Some(Lasting::Stop(node)) if world.core(node).is_some() => {
+            Some(Lasting::Stop(node)) if world.protocol(node).is_some() => {
                 world.stop(node);
                 let after = world.ms(50, 1_500);
                 world.restart_in(node, after);
@@ -392,7 +392,7 @@ impl Storm {
         if machine.is_durable() && !machine.is_leaving && !machine.is_paused {
             world.count("stops");
             world.machines.entry(node).and_modify(|machine| machine.is_stopping = true);
-            world.with(node, roundtable_protocol::Core::hand_over);
+            world.with(node, roundtable_protocol::Protocol::hand_over);
             self.last(world, Lasting::Stop(node), 20, 300);
         }
     }
@@ -422,7 +422,7 @@ impl Storm {
             disk.stuck_until = disk.stuck_until.max(now + full_for);
         }
         world.count("full disks");
-        world.with(node, |core, _| core.set_full(true));
+        world.with(node, |protocol, _| protocol.set_full(true));
         self.last_for(world, Lasting::FullDisk(node), full_for);
     }
 
@@ -479,7 +479,7 @@ fn disk_of(world: &mut World, node: NodeId) -> Option<&mut Disk> {
 
 fn free_disk(world: &mut World, node: NodeId) {
     if world.machines.get(&node).is_some_and(Machine::is_durable) {
-        world.with(node, |core, _| core.set_full(false));
+        world.with(node, |protocol, _| protocol.set_full(false));
     }
 }
 
@@ -513,7 +513,7 @@ fn damage(world: &mut World, up: &[NodeId]) {
 }
 
 fn limit_memory(world: &mut World, node: NodeId, bytes: u64) {
-    world.with(node, |core, _| core.set_memory_limit(bytes));
+    world.with(node, |protocol, _| protocol.set_memory_limit(bytes));
 }
 
 fn blackout(world: &mut World) {
@@ -548,9 +548,9 @@ fn take_snapshots(world: &mut World, node: NodeId) {
     if world.machines[&node].is_durable() && !world.machines[&node].is_paused {
         world.count("snapshots taken");
         let partitions = world.ids();
-        world.with(node, |core, _| {
+        world.with(node, |protocol, _| {
             for partition in partitions {
-                core.persist_snapshot(partition);
+                protocol.persist_snapshot(partition);
             }
         });
     }
@@ -559,7 +559,7 @@ fn take_snapshots(world: &mut World, node: NodeId) {
 /// The leader with the highest term, among the nodes that are up.
 fn leader_of(world: &mut World, partition: PartitionId) -> Option<NodeId> {
     let groups = world.machines.iter_mut().filter_map(|(node, machine)| {
-        let group = machine.core.as_mut()?.serving()?.driver().group(partition)?;
+        let group = machine.protocol.as_mut()?.serving()?.driver().group(partition)?;
         (group.role == Role::Leader).then_some((group.term, *node))
     });
     groups.max().map(|(_, node)| node)
@@ -587,7 +587,7 @@ fn may_be_lost(world: &mut World, node: NodeId) -> bool {
         let changed = world.judge.changed(partition);
         let settled = changed.is_none_or(|changed| now.since(changed) >= SETTLED);
         let groups = world.machines.values_mut().filter_map(|machine| {
-            let group = machine.core.as_mut()?.serving()?.driver().group(partition)?;
+            let group = machine.protocol.as_mut()?.serving()?.driver().group(partition)?;
             Some(group)
         });
         let Some(leader) = groups.filter(|group| group.role == Role::Leader).max_by_key(|group| group.term)

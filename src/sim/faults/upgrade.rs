@@ -11,7 +11,7 @@ use crate::features::Feature;
 use crate::world::{Alarm, World};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_wire::Member;
 
 impl World {
@@ -29,7 +29,8 @@ impl World {
         let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
         self.raise_replicas(node);
         let all_are_new = self.older().is_empty();
-        if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
+        if all_are_new
+            && self.machines[&node].protocol.as_ref().is_some_and(|protocol| protocol.level() < Level::LATEST)
         {
             self.count("finishes");
             self.binary = Level::LATEST;
@@ -79,14 +80,14 @@ impl World {
     /// Asks a node to finish; it may refuse.
     pub(crate) fn finish(&mut self, node: NodeId) {
         let swarm = self.swarm_of(node);
-        self.with(node, |core, _| drop(core.finish(swarm, Level::LATEST)));
+        self.with(node, |protocol, _| drop(protocol.finish(swarm, Level::LATEST)));
     }
 
     /// Checks that every node and every replica has the latest level.
     pub(crate) fn check_finished(&mut self) -> Result<(), Violation> {
         let partitions = self.ids();
         for (node, machine) in &mut self.machines {
-            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
             let own = swarm.level();
             let states =
                 partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));

@@ -8,7 +8,7 @@ use crate::world::machine::{Machine, Size};
 use crate::world::{Alarm, World};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_protocol::{Core, TakesData};
+use roundtable_protocol::{Protocol, TakesData};
 
 /// The most that are up at once: enough to turn a small swarm into one that links on need.
 const MAX_VISITORS: usize = 14;
@@ -54,7 +54,7 @@ impl World {
     /// A visitor leaves, is killed, or loses power.
     pub(crate) fn end_visit(&mut self, node: NodeId) {
         if self.rng.random_bool(0.3) {
-            self.with(node, Core::leave);
+            self.with(node, Protocol::leave);
         }
         let power = self.rng.random();
         self.crash(node, power);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::checks::invariants::{Violation, rings_agree};
 use crate::run::{CONVERGED, Failure, Simulation};
 use roundtable_core::id::NodeId;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_wire::PartitionStatus;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -145,6 +145,10 @@ impl Simulation {
     }
 
     fn all_replicas(&self) -> impl Iterator<Item = PartitionStatus> {
-        self.world.machines.values().filter_map(|machine| machine.core.as_ref()).flat_map(Core::replicas)
+        self.world
+            .machines
+            .values()
+            .filter_map(|machine| machine.protocol.as_ref())
+            .flat_map(Protocol::replicas)
     }
 }

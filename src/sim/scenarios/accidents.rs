@@ -24,7 +24,7 @@ use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_net::UNUSED_AFTER;
 use roundtable_net::future::boxed;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_replication::Role;
 use roundtable_ring::{PolicyChange, ReplicaCount};
 use roundtable_wire::Member as _;
@@ -158,7 +158,8 @@ impl Simulation {
     /// Asks a node to double the partitions.
     fn grow(&mut self, asked: NodeId) {
         let swarm = self.world.swarm_of(asked);
-        self.world.with(asked, |core, now| drop(core.grow(swarm, core.growth().depth() + 1, now)));
+        self.world
+            .with(asked, |protocol, now| drop(protocol.grow(swarm, protocol.growth().depth() + 1, now)));
     }
 
     /// Gives the new binary to some nodes, one after the other.
@@ -182,7 +183,7 @@ impl Simulation {
                 world.crash(first, false);
                 world.change_policy(asked, PolicyChange::Remove(first));
             }
-            Change::Stop => world.with(first, Core::hand_over),
+            Change::Stop => world.with(first, Protocol::hand_over),
             Change::Upgrade => {
                 world.binary = Level::LATEST;
                 self.replace_some(nodes)?;
@@ -210,7 +211,7 @@ impl Simulation {
         nodes.shuffle(&mut world.rng);
         let stays = |node: &NodeId| {
             (*node != first || !matches!(change, Change::Leave | Change::Remove))
-                && world.core(*node).is_none_or(|core| core.swarm_id().is_some())
+                && world.protocol(*node).is_none_or(|protocol| protocol.swarm_id().is_some())
         };
         let survivor = nodes.iter().copied().find(stays);
         nodes.retain(|node| Some(*node) != survivor);
@@ -274,7 +275,7 @@ impl Simulation {
     fn is_learner(&mut self, node: NodeId) -> bool {
         let partitions = self.world.ids();
         let mut swarms =
-            self.world.machines.values_mut().filter_map(|machine| machine.core.as_mut()?.serving());
+            self.world.machines.values_mut().filter_map(|machine| machine.protocol.as_mut()?.serving());
         swarms.any(|swarm| {
             let mut groups = partitions.iter().filter_map(|partition| swarm.driver().group(*partition));
             groups.any(|group| group.role == Role::Leader && group.learners.contains(&node))

@@ -267,7 +267,10 @@ impl Simulation {
         }
         self.cut(&members, others);
         let until = self.world.now + CONVERGED;
-        while members.iter().any(|node| self.world.core(*node).is_none_or(|core| core.swarm_id().is_none())) {
+        while members
+            .iter()
+            .any(|node| self.world.protocol(*node).is_none_or(|protocol| protocol.swarm_id().is_none()))
+        {
             if self.world.now >= until {
                 return Err(failed("a new node has found no swarm").into());
             }
@@ -347,7 +350,8 @@ impl Simulation {
         self.run_for(lasts)?;
         for side in sides {
             for node in &side.members {
-                if self.world.core(*node).is_some_and(|core| core.swarm_id() != Some(side.swarm)) {
+                if self.world.protocol(*node).is_some_and(|protocol| protocol.swarm_id() != Some(side.swarm))
+                {
                     side.violate(MEMBERS_STAY, format!("{node} is in {}", self.world.swarm_of(*node)));
                 }
             }

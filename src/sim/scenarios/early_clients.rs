@@ -19,7 +19,6 @@ use crate::checks::invariants::Violation;
 use crate::run::{CONVERGED, Failure, Simulation};
 use crate::world::library::Seen;
 use crate::world::rpc::SimulatedRpc;
-use roundtable_client::Client;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_net::Rpc;

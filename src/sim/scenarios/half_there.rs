@@ -170,8 +170,8 @@ impl Simulation {
     }
 
     pub(crate) fn elections(&mut self) -> u64 {
-        let cores = self.world.machines.values_mut().filter_map(|machine| machine.core.as_mut());
-        cores.filter_map(|core| Some(core.serving()?.elections())).sum()
+        let cores = self.world.machines.values_mut().filter_map(|machine| machine.protocol.as_mut());
+        cores.filter_map(|protocol| Some(protocol.serving()?.elections())).sum()
     }
 
     fn check_deaths(&self, poor: NodeId) -> Result<(), Failure> {

@@ -20,7 +20,7 @@ use roundtable_client::health::verdict::{DomainVerdict, Health};
 use roundtable_core::id::NodeId;
 use roundtable_net::future::boxed;
 use roundtable_ring::{Domain, ReplicaCount};
-use roundtable_state_machine::{Answer, Operation, Query, Reply};
+use roundtable_state_machine::{Operation, Query, QueryResult, Reply};
 
 /// The nodes on each machine.
 const SIZES: [&[usize]; 7] =
@@ -255,7 +255,7 @@ impl Simulation {
         let written = self.ask_all(keys.iter().map(|(at, key)| (*at, Ask::Write(put(key)))).collect())?;
         let read =
             self.ask_all(keys.into_iter().map(|(at, key)| (at, Ask::Read(Query::Get { key }))).collect())?;
-        let is_served = |results: &(&Done, &Done)| matches!(results, (Done::Reply(Reply::Written { .. }), Done::Answer(Answer::Entry(Some(entry)))) if entry.value == value);
+        let is_served = |results: &(&Done, &Done)| matches!(results, (Done::Reply(Reply::Written { .. }), Done::Answer(QueryResult::Entry(Some(entry)))) if entry.value == value);
         let Some((partition, results)) =
             written.iter().zip(&read).enumerate().find(|(_, results)| !is_served(results))
         else {

@@ -15,7 +15,7 @@ use crate::run::{CONVERGED, Failure, Simulation};
 use crate::world::machine::{Machine, Size, Spot};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::member::SMALL_SWARM;
-use roundtable_protocol::{Core, MemberChange, NodeEvent};
+use roundtable_protocol::{MemberChange, NodeEvent, Protocol};
 use roundtable_ring::ReplicaCount;
 use roundtable_wire::{Member as _, Presence};
 
@@ -115,7 +115,7 @@ impl Simulation {
     fn roll_back_disk(&mut self) -> Result<(), Failure> {
         let node = self.with_guests(SMALL_SWARM, false)?[0];
         let restart = |run: &mut Self, zone: u8, starts_undone: u64| {
-            run.world.with(node, Core::hand_over);
+            run.world.with(node, Protocol::hand_over);
             run.run_for(Duration::from_millis(200))?;
             run.world.crash(node, false);
             if let Some(Machine { spot, disk: Some(disk), .. }) = run.world.machines.get_mut(&node) {
@@ -137,7 +137,7 @@ impl Simulation {
         let (sleeper, ended) = (guests[0], [guests[1], guests[2]]);
         self.world.pause(sleeper, seconds(45));
         self.run_for(seconds(5))?;
-        self.world.with(ended[0], Core::leave);
+        self.world.with(ended[0], Protocol::leave);
         self.run_for(seconds(1))?;
         for node in ended {
             self.end(node);
@@ -205,7 +205,7 @@ impl Simulation {
     pub(crate) fn configs(&mut self) -> BTreeSet<(NodeId, PartitionId, u64)> {
         let (mut configs, ids) = (BTreeSet::new(), self.world.ids());
         for (node, machine) in &mut self.world.machines {
-            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
             configs.extend(ids.iter().filter_map(|id| Some((*node, *id, swarm.driver().group(*id)?.config))));
         }
         configs
@@ -219,7 +219,7 @@ impl Simulation {
             let truth: BTreeMap<_, _> =
                 running().map(|(node, it)| (*node, it.spot.zone.map(|it| it.to_string()))).collect();
             let listed = |machine: &Machine| {
-                let list = machine.core.as_ref()?.members(machine.clock.show(self.world.now)).ok()?;
+                let list = machine.protocol.as_ref()?.members(machine.clock.show(self.world.now)).ok()?;
                 let alive = list.members.into_iter().filter(|member| member.presence == Presence::Alive);
                 Some(
                     alive

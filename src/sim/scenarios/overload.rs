@@ -116,9 +116,9 @@ impl Simulation {
     fn says_overloaded(&self) -> bool {
         self.world.machines.values().any(|machine| {
             machine
-                .core
+                .protocol
                 .as_ref()
-                .is_some_and(|core| core.load(machine.clock.show(self.world.now)).is_overloaded)
+                .is_some_and(|protocol| protocol.load(machine.clock.show(self.world.now)).is_overloaded)
         })
     }
 }

@@ -22,7 +22,7 @@ use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::sync::lock;
 use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_state_machine::logged::Change;
-use roundtable_state_machine::{Answer, Database, Key, MAX_DEADLINE, PageSize, Query, Stamp, Watch};
+use roundtable_state_machine::{Database, Key, MAX_DEADLINE, PageSize, Query, QueryResult, Stamp, Watch};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The pieces of a transaction in each partition.
@@ -86,24 +86,28 @@ fn queries(keys: &[Key]) -> Vec<Query> {
 }
 
 /// Whether the keys exist by an answer about a partition that has so many. It must not show only some of them.
-fn exist(answer: &Answer, mut all: usize) -> bool {
+fn exist(answer: &QueryResult, mut all: usize) -> bool {
     let found = match answer {
-        Answer::Sizes { sizes, .. } => sizes.iter().map(|size| usize::try_from(size.keys).unwrap()).sum(),
-        Answer::Contents { keys, .. } => usize::try_from(*keys).unwrap(),
-        Answer::Keys { keys, .. } | Answer::Names { names: keys, .. } => keys.len(),
-        Answer::Page { entries, more: false } | Answer::Listed { entries, next: None } => entries.len(),
-        Answer::Page { entries, more: true } | Answer::Listed { entries, next: Some(_) } => {
+        QueryResult::Sizes { sizes, .. } => {
+            sizes.iter().map(|size| usize::try_from(size.keys).unwrap()).sum()
+        }
+        QueryResult::Contents { keys, .. } => usize::try_from(*keys).unwrap(),
+        QueryResult::Keys { keys, .. } | QueryResult::Names { names: keys, .. } => keys.len(),
+        QueryResult::Page { entries, more: false } | QueryResult::Listed { entries, next: None } => {
+            entries.len()
+        }
+        QueryResult::Page { entries, more: true } | QueryResult::Listed { entries, next: Some(_) } => {
             // It ends before the first locked key: an aborted transaction unlocks its keys piece by piece.
             all = entries.len();
             all
         }
-        Answer::Stamps { stamps, .. } => stamps.iter().filter(|it| matches!(it, Stamp::At(_))).count(),
-        Answer::Entries(entries) => {
+        QueryResult::Stamps { stamps, .. } => stamps.iter().filter(|it| matches!(it, Stamp::At(_))).count(),
+        QueryResult::Entries(entries) => {
             // It leaves out the keys that are locked.
             all = entries.len();
             entries.iter().filter(|(_, entry)| entry.is_some()).count()
         }
-        Answer::Changes { changes: Some(changes), .. } => {
+        QueryResult::Changes { changes: Some(changes), .. } => {
             assert_eq!(changes.len(), all, "{answer:?}");
             changes.iter().filter(|(_, entry)| entry.is_some()).count()
         }
@@ -133,7 +137,7 @@ async fn read(
                 .flatten(),
         };
         let mut is_whole = true;
-        if let Some(Answer::Changes { position, changes }) = &answer {
+        if let Some(QueryResult::Changes { position, changes }) = &answer {
             after = Some(*position);
             // A watch may begin between two pieces. It then lists the keys, and its first changes only repeat some.
             is_whole = !std::mem::replace(&mut has_begun, changes.is_none())

@@ -12,7 +12,7 @@ use crate::checks::invariants::{Violation, replicas_agree};
 use crate::run::{CONVERGED, Failure, Simulation};
 use crate::workloads::calls::{Ask, Done};
 use roundtable_core::id::{NodeId, SessionId};
-use roundtable_state_machine::{Answer, Claim, LockMode, Operation, Query, Reply};
+use roundtable_state_machine::{Claim, LockMode, Operation, Query, QueryResult, Reply};
 use roundtable_wire::Member as _;
 
 const PARTITIONS: u32 = 2;
@@ -104,8 +104,8 @@ impl Simulation {
             Step::Grow => {
                 let node = self.any_node();
                 let swarm = self.world.swarm_of(node);
-                self.world.with(node, |core, now| {
-                    drop(core.grow(swarm, MAX_DEPTH.min(core.growth().depth() + 1), now));
+                self.world.with(node, |protocol, now| {
+                    drop(protocol.grow(swarm, MAX_DEPTH.min(protocol.growth().depth() + 1), now));
                 });
             }
             Step::Join => {
@@ -179,7 +179,9 @@ impl Simulation {
             "key",
             |key, _| Ask::Read(Query::Get { key }),
             |number, done| match done {
-                Done::Answer(Answer::Entry(Some(entry))) => entry.value[0] >= written.acknowledged[number],
+                Done::Answer(QueryResult::Entry(Some(entry))) => {
+                    entry.value[0] >= written.acknowledged[number]
+                }
                 done => may_fail && matches!(done, Done::Failed),
             },
         )

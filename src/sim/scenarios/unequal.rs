@@ -14,7 +14,7 @@ use crate::run::{CONVERGED, Failure, Simulation};
 use crate::workloads::calls::Ask;
 use crate::world::machine::{Machine, Size};
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_ring::ReplicaCount;
 use roundtable_state_machine::Operation;
 use roundtable_wire::Member as _;
@@ -66,7 +66,8 @@ impl Simulation {
     /// Skips the check of `Client::grow`: writes may take the room just after it.
     fn grow_unchecked(&mut self, node: NodeId) {
         self.world.count("unequal machines: growths");
-        self.world.with(node, |core, now| drop(core.swarm_id().map(|swarm| core.grow(swarm, 1, now))));
+        self.world
+            .with(node, |protocol, now| drop(protocol.swarm_id().map(|swarm| protocol.grow(swarm, 1, now))));
     }
 
     fn start_sized(&mut self, size: Size, joining: bool) {
@@ -96,7 +97,7 @@ impl Simulation {
     /// Every partition has three voters, and they live if there are three large machines.
     fn check_voters(&mut self, large: usize) -> Result<(), Failure> {
         let up = self.world.up();
-        let replicas = up.iter().filter_map(|node| self.world.core(*node)).flat_map(Core::replicas);
+        let replicas = up.iter().filter_map(|node| self.world.protocol(*node)).flat_map(Protocol::replicas);
         let is_wrong = |voters: &[NodeId]| {
             voters.len() != 3 || large >= 3 && !voters.iter().all(|voter| up.contains(voter))
         };

@@ -18,7 +18,9 @@ use roundtable_client::backup::{Completion, Cutter, LogEnds};
 use roundtable_core::id::PartitionId;
 use roundtable_replication::Role;
 use roundtable_ring::{RingPosition, Span};
-use roundtable_state_machine::{Answer, LeaseRequest, LogPage, PartitionMark, Query, StateMachine, Watch};
+use roundtable_state_machine::{
+    LeaseRequest, LogPage, PartitionMark, Query, QueryResult, StateMachine, Watch,
+};
 
 /// The most rounds in search of a cut.
 const MAX_ROUNDS: usize = 10;
@@ -53,7 +55,11 @@ impl Simulation {
         let ended = Duration::from_micros(self.world.now.as_micros());
         let get = |key: &str| {
             let state = &states[&division.holding(RingPosition::of_key(key.as_bytes())).id()];
-            if let Answer::Entry(entry) = state.query(&Query::Get { key: key.into() }) { entry } else { None }
+            if let QueryResult::Entry(entry) = state.query(&Query::Get { key: key.into() }) {
+                entry
+            } else {
+                None
+            }
         };
         recorder.set_time(ended);
         for (key, read) in reads {
@@ -133,7 +139,7 @@ impl Simulation {
                 None => self.wait_for(&[call])?.pop(),
                 done => done,
             };
-            marks.push(if let Some(Done::Answer(Answer::Lease { mark, .. })) = done {
+            marks.push(if let Some(Done::Answer(QueryResult::Lease { mark, .. })) = done {
                 Some(mark)
             } else {
                 None
@@ -169,7 +175,7 @@ impl Simulation {
         let query = Query::Log { reader: 1, after, keep: true };
         let call = self.calls.begin_in(partition, Ask::Read(query), None);
         Ok(match self.wait_for(&[call])?.pop() {
-            Some(Done::Answer(Answer::Log(page))) => page,
+            Some(Done::Answer(QueryResult::Log(page))) => page,
             _ => None,
         })
     }
@@ -178,7 +184,7 @@ impl Simulation {
     /// have applied a write that the leader's reads don't show yet.
     fn export(&mut self, partition: Span, index: u64) -> Option<StateMachine> {
         self.world.machines.values_mut().find_map(|machine| {
-            let driver = machine.core.as_mut()?.serving()?.driver();
+            let driver = machine.protocol.as_mut()?.serving()?.driver();
             driver
                 .group(partition.id())
                 .filter(|group| group.role == Role::Leader && group.applied >= index)?;

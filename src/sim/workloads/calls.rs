@@ -13,7 +13,7 @@ use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_net::future::boxed;
 use roundtable_ring::Span;
-use roundtable_state_machine::{Answer, Operation, Query, Reply, Watch};
+use roundtable_state_machine::{Operation, Query, QueryResult, Reply, Watch};
 
 /// What a user requests.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub(crate) enum Ask {
 #[derive(Debug)]
 pub(crate) enum Done {
     Reply(Reply),
-    Answer(Answer),
+    Answer(QueryResult),
     /// A wait ended without a change.
     Unchanged,
     /// The operation certainly did not happen.

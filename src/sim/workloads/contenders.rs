@@ -24,7 +24,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_state_machine::{Answer, ClaimState, ClaimView, Operation, Reply, Watch};
+use roundtable_state_machine::{ClaimState, ClaimView, Operation, QueryResult, Reply, Watch};
 use roundtable_wire::{Request, Response, RpcError};
 
 /// Number of contenders, two for each lock.
@@ -250,7 +250,7 @@ impl Claims {
             }
             (
                 Request::Wait { watch: Watch::Claim { claim, .. }, .. },
-                Response::Answer { answer: Answer::Claim(ClaimState::Gone), .. },
+                Response::Answer { answer: QueryResult::Claim(ClaimState::Gone), .. },
             ) => self.gone(claim.number, now),
             _ => {}
         }

@@ -3,7 +3,7 @@
 use roundtable_client::Client;
 use roundtable_client::internal::{Coordinator, Next, PartitionRef, Parts};
 use roundtable_core::id::SwarmId;
-use roundtable_state_machine::{Answer, PartitionTime, Query, Reply, Transacted, TransactionId};
+use roundtable_state_machine::{PartitionTime, Query, QueryResult, Reply, Transacted, TransactionId};
 
 /// `None`: it may not have happened.
 pub(crate) async fn commit_in_pieces(
@@ -14,7 +14,7 @@ pub(crate) async fn commit_in_pieces(
     random: u64,
 ) -> Option<()> {
     let home = PartitionRef { swarm, span: Coordinator::home_of(&parts)? };
-    let Ok(Answer::HomeClock(clock)) = client.internal().read_at(home, Query::HomeClock).await else {
+    let Ok(QueryResult::HomeClock(clock)) = client.internal().read_at(home, Query::HomeClock).await else {
         return None;
     };
     let expiry = PartitionTime(clock.time.0 + 10_000);

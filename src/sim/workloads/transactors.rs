@@ -24,8 +24,8 @@ use roundtable_core::time::Timestamp;
 use roundtable_ring::Span;
 use roundtable_state_machine::logged::{Change, Condition};
 use roundtable_state_machine::{
-    Abort, Answer, HomeClock, LeaseMode, LeaseRequest, LeaseScope, Operation, PartitionTime, Query, Reply,
-    Transacted, TransactionId, Watch,
+    Abort, HomeClock, LeaseMode, LeaseRequest, LeaseScope, Operation, PartitionTime, Query, QueryResult,
+    Reply, Transacted, TransactionId, Watch,
 };
 
 /// Number of clients.
@@ -281,7 +281,7 @@ impl Transactors {
             Done::Reply(Reply::Transaction(Transacted::Forgotten)) if self.all[index].asks_again => None,
             Done::Reply(Reply::Transaction(reply)) => Some(reply),
             Done::Reply(Reply::Written { .. }) => Some(Transacted::Committed { results: Vec::new() }),
-            Done::Answer(Answer::HomeClock(clock)) => {
+            Done::Answer(QueryResult::HomeClock(clock)) => {
                 return self.prepare(world, calls, index, clock);
             }
             Done::Unknown => None,
@@ -419,7 +419,7 @@ impl Transactors {
     }
 
     fn has_read(&mut self, world: &World, index: usize, key: String, began: Duration, done: Done) {
-        if let Done::Answer(Answer::Entry(entry)) = done {
+        if let Done::Answer(QueryResult::Entry(entry)) = done {
             let entry = entry.map(|entry| {
                 let name = String::from_utf8(entry.value).ok().and_then(|name| name.parse().ok());
                 (name.unwrap_or_default(), entry.version)

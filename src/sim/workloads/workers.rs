@@ -15,7 +15,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_state_machine::collection::Action;
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::{
-    Answer, Edited, Edits, Operation, Query, Reply, Want, Watch, joined, strings,
+    Edited, Edits, Operation, Query, QueryResult, Reply, Want, Watch, joined, strings,
 };
 
 const PRODUCERS: usize = 2;
@@ -110,7 +110,9 @@ impl Workers {
             (Doing::Wait, Done::Answer(_)) if !self.is_closing => {
                 return self.begin(world, calls, index, Doing::Pop);
             }
-            (Doing::Look, Done::Answer(Answer::Tried(tried))) => return self.left = tried.first().map(jobs),
+            (Doing::Look, Done::Answer(QueryResult::Tried(tried))) => {
+                return self.left = tried.first().map(jobs);
+            }
             (Doing::Push(job), done) => {
                 let added = match done {
                     Done::Reply(Reply::Edited(_)) => Added::Surely,

@@ -18,7 +18,7 @@ use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
-use roundtable_protocol::{Core, MemberNotes, Output, RememberedMember, Resume};
+use roundtable_protocol::{MemberNotes, Output, Protocol, RememberedMember, Resume};
 use roundtable_replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
 use roundtable_ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
 
@@ -286,7 +286,7 @@ impl World {
     pub(crate) fn stop(&mut self, node: NodeId) {
         if self.machines.get(&node).is_some_and(|machine| !machine.is_paused) {
             let shown = Shown::by(self, &[node]);
-            self.with(node, Core::save_commits);
+            self.with(node, Protocol::save_commits);
             if self.close_disk(node)
                 && let Err(violation) = shown.check(self)
             {
@@ -312,8 +312,8 @@ impl World {
             }
             disk.level = level;
         }
-        if let Some(core) = &mut machine.core {
-            core.level_saved(level, machine.clock.show(now));
+        if let Some(protocol) = &mut machine.protocol {
+            protocol.level_saved(level, machine.clock.show(now));
         }
     }
 
@@ -324,13 +324,13 @@ impl World {
             disk.longest_sync.take()
         });
         machine.stall_detector.note_written(batch);
-        self.with(node, |core, now| core.persisted(batch, longest_sync, now));
+        self.with(node, |protocol, now| protocol.persisted(batch, longest_sync, now));
     }
 
     pub(crate) fn saved(&mut self, node: NodeId, id: u64) {
         let disk = self.machines.get_mut(&node).and_then(|machine| machine.disk.as_mut());
         if disk.is_some_and(|disk| disk.note_saved(id)) {
-            self.with(node, |core, now| core.saved(id, now));
+            self.with(node, |protocol, now| protocol.saved(id, now));
         }
     }
 
@@ -338,14 +338,14 @@ impl World {
     pub(crate) fn look_at_disk(&mut self, node: NodeId) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        let (Some(disk), Some(core)) = (&mut machine.disk, &mut machine.core) else { return };
+        let (Some(disk), Some(protocol)) = (&mut machine.disk, &mut machine.protocol) else { return };
         let (was_stalled, was_waited_for) =
             (machine.stall_detector.is_stalled(), machine.stall_detector.timeout().is_some());
         machine.takes_in = machine.stall_detector.look(disk.can_accept(), now);
         let (is_stalled, timeout) = (machine.stall_detector.is_stalled(), machine.stall_detector.timeout());
         let look = Event::LookAtDisk { node, life: machine.life };
         let lets_in = machine.takes_in && !machine.held.is_empty();
-        core.set_stalled(is_stalled);
+        protocol.set_stalled(is_stalled);
         if lets_in {
             self.schedule(Duration::ZERO, look);
         } else if let Some(timeout) = timeout.filter(|_| !was_waited_for) {

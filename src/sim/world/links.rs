@@ -27,7 +27,7 @@ impl World {
             machine.used.insert(peer, self.now);
         }
         let level = self.level_between(at, peer);
-        self.with(at, |core, now| core.link_up(peer, level, now));
+        self.with(at, |protocol, now| protocol.link_up(peer, level, now));
     }
 
     fn level_between(&self, a: NodeId, b: NodeId) -> Level {
@@ -63,7 +63,7 @@ impl World {
             .filter(|(_, sent)| lost(sent))
             .map(|(request_id, _)| *request_id)
             .collect();
-        self.with(at, |core, now| core.link_down(peer, now));
+        self.with(at, |protocol, now| protocol.link_down(peer, now));
         for request_id in request_ids {
             self.forward_lost(at, request_id);
         }
@@ -161,7 +161,7 @@ impl World {
     pub(crate) fn dial_once(&mut self, node: NodeId, to: NodeId) {
         self.count("dials on need");
         if self.machines[&to].is_behind_firewall || !self.try_to_link(node, to) {
-            self.with(node, |core, now| core.not_linked(to, now));
+            self.with(node, |protocol, now| protocol.not_linked(to, now));
         }
     }
 

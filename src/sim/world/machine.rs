@@ -11,7 +11,7 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_protocol::disk_stalls::StallDetector;
-use roundtable_protocol::{Core, TakesData};
+use roundtable_protocol::{Protocol, TakesData};
 
 /// A forwarded request without a response yet.
 #[derive(Debug, Clone, Copy)]
@@ -47,7 +47,7 @@ impl Default for Size {
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(crate) struct Machine {
     /// `None`: the machine is down.
-    pub(crate) core: Option<Core>,
+    pub(crate) protocol: Option<Protocol>,
     pub(crate) clock: MachineClock,
     pub(crate) spot: Spot,
     pub(crate) size: Size,
@@ -95,7 +95,7 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new(clock: MachineClock, disk: Option<Disk>, binary: Level) -> Self {
         Self {
-            core: None,
+            protocol: None,
             clock,
             spot: Spot::default(),
             size: Size::default(),
@@ -124,7 +124,7 @@ impl Machine {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.core.is_some()
+        self.protocol.is_some()
     }
 
     /// Whether it dials a node whenever that is not linked.
@@ -149,9 +149,9 @@ impl Machine {
 
     /// Updates when the core is due next.
     pub(crate) fn note_due(&mut self, now: Timestamp) {
-        self.due = match &self.core {
-            Some(core) if !self.is_paused => {
-                self.clock.world_time(core.next_deadline(self.clock.show(now))).max(now)
+        self.due = match &self.protocol {
+            Some(protocol) if !self.is_paused => {
+                self.clock.world_time(protocol.next_deadline(self.clock.show(now))).max(now)
             }
             _ => Timestamp::NEVER,
         };

@@ -24,7 +24,7 @@ use clock::MachineClock;
 use disk::Disk;
 use machine::{Forwarded, Machine, Spot};
 use network::{Lane, Network, SILENCE_MS, Transmission};
-use roundtable_client::health::Checkup;
+use roundtable_client::health::HealthReport;
 use roundtable_client::health::differences::Differences;
 use roundtable_client::health::verdict::Health;
 use roundtable_client::layout::Layout;
@@ -33,7 +33,7 @@ use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_protocol::disk_stalls::StallDetector;
-use roundtable_protocol::{Core, CoreConfig, Creation, NodeEvent, Output};
+use roundtable_protocol::{Creation, NodeEvent, Output, Protocol, ProtocolConfig};
 use roundtable_replication::SliceConfig;
 use roundtable_ring::{Host, PartitionCount, ReplicaCount, Ring, Span};
 use roundtable_wire::{Member, Message, NodeStatus, Refusal, Request, Response, StorageStatus, SwarmView};
@@ -310,7 +310,7 @@ impl World {
         let seed: u64 = self.rng.random();
         let (now, partitions) = (self.now, self.partition_count());
         let Some(machine) = self.machines.get_mut(&me) else { return };
-        let config = CoreConfig {
+        let config = ProtocolConfig {
             name: "sim".to_owned(),
             node_name: None,
             labels: machine
@@ -350,10 +350,11 @@ impl World {
         (machine.is_leaving, machine.is_stopping) = (false, false);
         machine.lowest = Level::FLOOR;
         machine.life += 1;
-        let core = machine.core.insert(Core::new(me, config, resume, seed, machine.clock.show(now)));
-        core.set_expelled(&self.expelled);
+        let protocol =
+            machine.protocol.insert(Protocol::new(me, config, resume, seed, machine.clock.show(now)));
+        protocol.set_expelled(&self.expelled);
         if machine.disk.is_some() {
-            core.note_storage(StorageStatus::default());
+            protocol.note_storage(StorageStatus::default());
         }
         for other in
             self.machines.keys().copied().filter(|other| self.either_dials(me, *other)).collect::<Vec<_>>()
@@ -366,7 +367,7 @@ impl World {
     /// Stops a machine at once. The disk keeps only what was written. With `power`, peers and clients get no notice.
     pub(crate) fn crash(&mut self, node: NodeId, power: bool) {
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        if machine.core.take().is_none() {
+        if machine.protocol.take().is_none() {
             return;
         }
         machine.due = Timestamp::NEVER;
@@ -449,7 +450,7 @@ impl World {
     /// Asks a node to leave, as `roundtable leave` does; it may refuse.
     pub(crate) fn leave(&mut self, node: NodeId) {
         let mut is_leaving = false;
-        self.with(node, |core, now| is_leaving = core.ask_to_leave(false, now).is_ok());
+        self.with(node, |protocol, now| is_leaving = protocol.ask_to_leave(false, now).is_ok());
         if let (true, Some(machine)) = (is_leaving, self.machines.get_mut(&node)) {
             machine.is_leaving = true;
         }
@@ -459,20 +460,21 @@ impl World {
     pub(crate) fn expel_gone(&mut self) {
         self.expelled =
             self.machines.iter().filter(|(_, machine)| machine.is_gone).map(|(node, _)| *node).collect();
-        for core in self.machines.values_mut().filter_map(|machine| machine.core.as_mut()) {
-            core.set_expelled(&self.expelled);
+        for protocol in self.machines.values_mut().filter_map(|machine| machine.protocol.as_mut()) {
+            protocol.set_expelled(&self.expelled);
         }
     }
 
     /// Calls a core, then carries out its outputs.
-    pub(crate) fn with(&mut self, node: NodeId, work: impl FnOnce(&mut Core, Timestamp)) {
+    pub(crate) fn with(&mut self, node: NodeId, work: impl FnOnce(&mut Protocol, Timestamp)) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let shown = machine.clock.show(now);
-        if let Some(core) = &mut machine.core {
+        if let Some(protocol) = &mut machine.protocol {
             let wrong_ms = self.wrong_clock.filter(|(wrong, _)| *wrong == node).map_or(0, |(_, ms)| ms);
-            core.note_date((WALL_CLOCK_BEGINS_MS + now.as_millis()).saturating_add_signed(wrong_ms), shown);
-            work(core, shown);
+            protocol
+                .note_date((WALL_CLOCK_BEGINS_MS + now.as_millis()).saturating_add_signed(wrong_ms), shown);
+            work(protocol, shown);
             self.drain(node);
             self.look_at_disk(node);
         }
@@ -480,8 +482,8 @@ impl World {
 
     // -- queries --
 
-    pub(crate) fn core(&self, node: NodeId) -> Option<&Core> {
-        self.machines.get(&node)?.core.as_ref()
+    pub(crate) fn protocol(&self, node: NodeId) -> Option<&Protocol> {
+        self.machines.get(&node)?.protocol.as_ref()
     }
 
     /// The machines that are up, except visitors.
@@ -494,11 +496,11 @@ impl World {
     }
 
     pub(crate) fn swarms(&self) -> BTreeSet<Option<SwarmId>> {
-        self.machines.values().filter_map(|machine| Some(machine.core.as_ref()?.swarm_id())).collect()
+        self.machines.values().filter_map(|machine| Some(machine.protocol.as_ref()?.swarm_id())).collect()
     }
 
     pub(crate) fn swarm_of(&self, node: NodeId) -> SwarmId {
-        self.core(node).and_then(Core::swarm_id).unwrap_or(SwarmId(0))
+        self.protocol(node).and_then(Protocol::swarm_id).unwrap_or(SwarmId(0))
     }
 
     /// The ring of the nodes that are up, by where they really run.
@@ -510,11 +512,12 @@ impl World {
             ..Host::default()
         };
         let up = self.up();
-        let spreading =
-            up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level().spreads_replicas()));
+        let spreading = up
+            .iter()
+            .filter(|node| self.protocol(**node).is_some_and(|protocol| protocol.level().spreads_replicas()));
         let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
         Ring::spread(
-            up.iter().filter_map(|node| Some(self.core(*node)?.level())).min().unwrap_or(Level::ONE),
+            up.iter().filter_map(|node| Some(self.protocol(*node)?.level())).min().unwrap_or(Level::ONE),
             up.iter().map(|node| (*node, self.machines[node].size.weight)),
             &hosts,
             self.division().count(),
@@ -526,18 +529,18 @@ impl World {
     pub(crate) fn reports(&self, node: NodeId) -> Option<(SwarmView, Vec<NodeStatus>)> {
         let ask = |node: &NodeId| {
             let machine = self.machines.get(node).filter(|machine| !machine.is_paused)?;
-            Some((machine.core.as_ref()?, machine.clock.show(self.now)))
+            Some((machine.protocol.as_ref()?, machine.clock.show(self.now)))
         };
-        let (core, now) = ask(&node)?;
-        let statuses = self.machines.keys().filter_map(ask).map(|(core, now)| core.status(now));
-        Some((core.view(now).ok()?, statuses.collect()))
+        let (protocol, now) = ask(&node)?;
+        let statuses = self.machines.keys().filter_map(ask).map(|(protocol, now)| protocol.status(now));
+        Some((protocol.view(now).ok()?, statuses.collect()))
     }
 
     /// What `members` says beside this node.
     pub(crate) fn health(&self, node: NodeId) -> Option<Health> {
-        let ((view, statuses), core) = (self.reports(node)?, self.core(node)?);
-        let layout = Layout::of(core.describe().ok()?, core.policy().ok()?.replicas());
-        Some(Checkup::of(view, statuses, layout, Differences::of([core.verification()])).health())
+        let ((view, statuses), protocol) = (self.reports(node)?, self.protocol(node)?);
+        let layout = Layout::of(protocol.describe().ok()?, protocol.policy().ok()?.replicas());
+        Some(HealthReport::of(view, statuses, layout, Differences::of([protocol.verification()])).health())
     }
 
     /// Describes every replica of every group, one per line.
@@ -545,7 +548,7 @@ impl World {
         let (mut lines, partitions) = (Vec::new(), self.ids());
         for (node, machine) in &mut self.machines {
             let leaving = if machine.is_leaving { ", leaving" } else { "" };
-            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
             for partition in partitions.iter().copied() {
                 let Some(group) = swarm.driver().group(partition) else { continue };
                 lines.push(format!(
@@ -611,7 +614,7 @@ impl World {
             (Some((due, node)), event) if due <= until && event.is_none_or(|(at, _)| due < at) => {
                 self.now = self.now.max(due);
                 self.trace.note(self.now, &("due", node));
-                self.with(node, Core::handle_deadline);
+                self.with(node, Protocol::handle_deadline);
                 Some(StepOutcome::Inside)
             }
             (_, Some(at)) if at.0 <= until => {
@@ -676,7 +679,7 @@ impl World {
         machine.note_due(self.now);
         // The node handles either its timers or the deferred events first, at random.
         if self.rng.random() {
-            self.with(node, Core::handle_deadline);
+            self.with(node, Protocol::handle_deadline);
         }
         while let Some(event) = self.machines.get_mut(&node).and_then(|machine| machine.deferred.pop_front())
         {
@@ -689,7 +692,7 @@ impl World {
             Event::LinkDown { at, peer, epoch } => self.link_down(at, peer, epoch),
             Event::Arrived { from, to, transmission } => self.deliver(from, to, transmission),
             Event::Ask { node, call, request } => {
-                if self.core(node).is_none() {
+                if self.protocol(node).is_none() {
                     let soon = self.ms(1, 2);
                     return self.schedule(soon, Event::Answer { call, response: None });
                 }
@@ -720,7 +723,7 @@ impl World {
         match transmission {
             Transmission::Message(message) => {
                 match within_level::check(to, "a message", message.level(), self.machines[&to].binary) {
-                    Ok(()) => self.with(to, |core, now| core.message(from, message, now)),
+                    Ok(()) => self.with(to, |protocol, now| protocol.message(from, message, now)),
                     Err(violation) => self.violate(violation),
                 }
             }
@@ -744,7 +747,7 @@ impl World {
         {
             return self.respond(node, request_id, Response::Refused(Refusal::Unfinished));
         }
-        self.with(node, |core, now| core.request(request_id, Box::new(request), now));
+        self.with(node, |protocol, now| protocol.request(request_id, Box::new(request), now));
     }
 
     /// A forwarded request will get no response.
@@ -810,7 +813,10 @@ impl World {
         loop {
             let Some(machine) = self.machines.get_mut(&node) else { return };
             let shown = machine.clock.show(now);
-            let Some(output) = machine.core.as_mut().and_then(|core| core.poll_output(shown)) else { break };
+            let Some(output) = machine.protocol.as_mut().and_then(|protocol| protocol.poll_output(shown))
+            else {
+                break;
+            };
             self.trace.note(now, &(node, &output));
             match output {
                 Output::Send { to, message } => self.send_message(node, to, message),
@@ -826,7 +832,7 @@ impl World {
                 }
                 Output::Seal { from, into, .. } => {
                     // Every attempt fails here: real nodes test how swarms dissolve.
-                    self.with(node, |core, now| core.attempt_ended(from, into, false, now));
+                    self.with(node, |protocol, now| protocol.attempt_ended(from, into, false, now));
                     return;
                 }
                 Output::Require(level) => self.require(node, level),
@@ -834,14 +840,14 @@ impl World {
                 Output::AskForDisk { node: member } => {
                     let is_durable = self.machines[&member].is_durable();
                     let asking =
-                        self.machines.get_mut(&node).and_then(|machine| machine.core.as_mut()?.serving());
+                        self.machines.get_mut(&node).and_then(|machine| machine.protocol.as_mut()?.serving());
                     if let Some(swarm) = asking {
                         swarm.note_disk_of(member, is_durable);
                     }
                 }
                 Output::AskForOrigin { theirs, ours, .. } => {
                     let is_copy = self.originals.get(&theirs) == Some(&ours);
-                    self.with(node, |core, now| core.note_origin(theirs, is_copy, None, now));
+                    self.with(node, |protocol, now| protocol.note_origin(theirs, is_copy, None, now));
                 }
                 // Access lists, tickets and twins belong to the runtime.
                 Output::ShareAccess { .. } | Output::AskForDescent { .. } | Output::SaveTwin(_) => {}
@@ -869,9 +875,9 @@ impl World {
         }
         let Some(machine) = self.machines.get_mut(&node) else { return };
         machine.note_due(now);
-        let Some(core) = &mut machine.core else { return };
-        let looked = self.judge.look(node, core, now);
-        let looked = looked.and_then(|()| within_memory::check(node, core, machine.size.memory_limit));
+        let Some(protocol) = &mut machine.protocol else { return };
+        let looked = self.judge.look(node, protocol, now);
+        let looked = looked.and_then(|()| within_memory::check(node, protocol, machine.size.memory_limit));
         if let Err(violation) = looked.and_then(|()| without_data::check(node, &mut self.machines)) {
             self.violate(violation);
         }

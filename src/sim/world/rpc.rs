@@ -120,7 +120,7 @@ impl SimulatedRpc {
             world.machines.iter().filter(|(_, it)| it.is_stopping).map(|(node, _)| *node).collect();
         let life = |node: &NodeId| {
             let machine = world.machines.get(node)?;
-            machine.core.is_some().then_some(machine.life)
+            machine.protocol.is_some().then_some(machine.life)
         };
         let ClientLinks { nodes, queues, .. } = &mut *shared;
         queues.retain(|node, (known, _)| life(node) == Some(*known));

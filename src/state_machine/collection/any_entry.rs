@@ -7,7 +7,7 @@
 //! pass over such a key.
 
 use crate::kind::Kind;
-use crate::{Answer, Entry, exhaustive};
+use crate::{Entry, QueryResult, exhaustive};
 use roundtable_core::id::Version;
 
 /// The prefix that marks an envelope. No real hash has it: it would announce a field of 4 GiB.
@@ -82,7 +82,7 @@ impl Entry {
     }
 }
 
-impl Answer {
+impl QueryResult {
     /// Why a caller that knows no envelopes cannot have this answer.
     pub fn unreadable(&self) -> Option<String> {
         let (kind, ..) = match self {

@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::*;
 use crate::logged::Change;
 use crate::{
-    Answer, Command, Imported, MAX_VALUE_BYTES, Operation, Origin, Part, PartitionTime, Query, Reply,
+    Command, Imported, MAX_VALUE_BYTES, Operation, Origin, Part, PartitionTime, Query, QueryResult, Reply,
     StateMachine,
 };
 use roundtable_core::id::{SessionId, Version};
@@ -56,7 +56,7 @@ fn filled(count: u32, bytes: usize) -> StateMachine {
     state
 }
 
-fn get(state: &StateMachine, key: &str) -> Answer {
+fn get(state: &StateMachine, key: &str) -> QueryResult {
     state.query(&Query::Get { key: key.into() })
 }
 
@@ -172,7 +172,7 @@ fn binaries_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_m
     let splice = Change::Splice { at: 5, removed: 1, inserted: b"x".to_vec() };
     let part = Part { conditions: Vec::new(), changes: vec![("h".into(), splice)] };
     apply(&mut state, None, Operation::Transact { part });
-    let Answer::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
+    let QueryResult::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
     assert!(
         entry.value.len() <= MAX_VALUE_BYTES
             && entry.value[5] == b'x'
@@ -185,7 +185,7 @@ fn binaries_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_m
         edit(&mut state, "h", add(Kind::Hash, number, 10_000));
     }
     assert!(get(&state, "h").unreadable().is_some_and(|why| why.contains("hash of more than 1 MiB")));
-    let Answer::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
+    let QueryResult::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
     assert!(matches!(
         AnyEntry::from(entry),
         AnyEntry { kind: Kind::Hash, length: Some(110), version: Version(111), .. }

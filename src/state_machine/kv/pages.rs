@@ -3,7 +3,7 @@
 use super::item::PackedItem;
 use super::{KeyMap, KeySlot, MAX_SHOWN_BYTES};
 use crate::logged::Kind;
-use crate::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, PageSize, PartitionTime};
+use crate::{Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, PageSize, PartitionTime, QueryResult};
 
 /// A page in the order of checksums costs a look at each chunk. So it has the keys that were asked for once for each so
 /// many chunks: a whole scan then costs the same for each key, however many there are.
@@ -17,7 +17,7 @@ pub(crate) struct KeyRange<'a> {
     pub(crate) until: Option<&'a [u8]>,
 }
 
-/// The fields of [`Answer::Listed`].
+/// The fields of [`QueryResult::Listed`].
 type Page = (Vec<(KeyBytes, Entry)>, Option<(KeyBytes, u32)>);
 
 impl KeyMap {
@@ -53,7 +53,13 @@ impl KeyMap {
     }
 
     /// One page of the keys with a prefix in the order of their checksums, if given only those of a kind.
-    pub(crate) fn by_checksum(&self, prefix: &[u8], from: u32, limit: u32, kind: Option<Kind>) -> Answer {
+    pub(crate) fn by_checksum(
+        &self,
+        prefix: &[u8],
+        from: u32,
+        limit: u32,
+        kind: Option<Kind>,
+    ) -> QueryResult {
         let limit =
             limit.min(MAX_SCAN_ENTRIES) as usize * self.items.chunks_with(prefix).div_ceil(CHUNKS_PER_PAGE);
         let mut keys = Vec::new();
@@ -66,11 +72,11 @@ impl KeyMap {
             bytes += key.len();
             // All keys of the first checksum are taken: the next page begins after it.
             if checksum > from && (keys.len() >= limit || bytes > MAX_SCAN_BYTES) {
-                return Answer::Keys { keys, next: Some(checksum) };
+                return QueryResult::Keys { keys, next: Some(checksum) };
             }
             keys.push(KeyBytes::from(key));
         }
-        Answer::Keys { keys, next: None }
+        QueryResult::Keys { keys, next: None }
     }
 }
 
@@ -108,7 +114,8 @@ mod tests {
             // Few keys fill a chunk.
             let (keys, mut from, mut found, mut looks) = (filled(count, 4000), Some(0), 0, 0);
             while let Some(checksum) = from {
-                let Answer::Keys { keys: page, next } = keys.by_checksum(prefix, checksum, 500, None) else {
+                let QueryResult::Keys { keys: page, next } = keys.by_checksum(prefix, checksum, 500, None)
+                else {
                     panic!()
                 };
                 (from, found, looks) = (next, found + page.len(), looks + keys.items.chunks_with(prefix));

@@ -42,7 +42,7 @@ fn only_requests_of_level_two_reach_the_other_databases() {
     }
     assert_eq!(
         partition.state.query(&Query::Contents),
-        Answer::Contents { empty: false, import: None, keys: 0 }
+        QueryResult::Contents { empty: false, import: None, keys: 0 }
     );
     partition.run(Operation::Delete { key: b"k".to_vec() });
     partition.run(Operation::Clear { key: b"k".to_vec() });

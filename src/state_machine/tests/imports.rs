@@ -41,7 +41,7 @@ impl Partition {
 
     fn value(&self, key: &str) -> Option<Vec<u8>> {
         match self.state.query(&Query::Get { key: key.into() }) {
-            Answer::Entry(entry) => entry.map(|entry| entry.value),
+            QueryResult::Entry(entry) => entry.map(|entry| entry.value),
             other => panic!("{other:?}"),
         }
     }
@@ -122,7 +122,7 @@ fn a_backup_is_restored_part_by_part_and_each_part_once() {
     assert_eq!(partition.value("d").unwrap(), b"1");
     let answer = partition.state.query(&Query::Contents);
     let import = Some(ImportState { backup: 7, next: 3, kept: 1 });
-    assert_eq!(answer, Answer::Contents { empty: false, import, keys: partition.state.len() as u64 });
+    assert_eq!(answer, QueryResult::Contents { empty: false, import, keys: partition.state.len() as u64 });
 }
 
 #[test]

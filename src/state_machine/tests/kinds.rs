@@ -29,7 +29,7 @@ impl Partition {
 
     fn entry(&self, key: &str) -> Entry {
         match self.state.query(&Query::Get { key: key.into() }) {
-            Answer::Entry(Some(entry)) => entry,
+            QueryResult::Entry(Some(entry)) => entry,
             other => panic!("{other:?}"),
         }
     }
@@ -105,7 +105,7 @@ fn a_hash_is_no_string() {
     partition.run(Operation::Expire { key: b"h".to_vec(), ttl_ms: Some(900) });
     assert_eq!(partition.entry("h").kind, Kind::Hash);
     let keys = |kind| match partition.state.query(&Query::Keys { from: 0, limit: 10, kind }) {
-        Answer::Keys { keys, .. } => keys.len(),
+        QueryResult::Keys { keys, .. } => keys.len(),
         other => panic!("{other:?}"),
     };
     assert_eq!((keys(None), keys(Some(logged::Kind::Hash)), keys(Some(logged::Kind::String))), (2, 2, 0));

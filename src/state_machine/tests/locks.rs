@@ -23,7 +23,7 @@ impl Partition {
         let (name, claim, mode, note) = ("lock".into(), claim(number), LockMode::Exclusive, "note".into());
         let wait_ms = Some(wait_ms);
         let reply =
-            self.run(Operation::Contend { name, claim, mode, lease_ms, place_ms: 100, wait_ms, note });
+            self.run(Operation::AcquireQueued { name, claim, mode, lease_ms, place_ms: 100, wait_ms, note });
         // A backup replays the log on a snapshot of the lowest level.
         assert_eq!(StateMachine::restore(&self.state.snapshot()).unwrap(), self.state);
         self.state.check_invariants().unwrap();
@@ -51,7 +51,7 @@ impl Partition {
 
     fn holders(&self, name: &str) -> Vec<u64> {
         match self.state.query(&Query::Lock { name: name.into() }) {
-            Answer::Lock(lock) => lock
+            QueryResult::Lock(lock) => lock
                 .map_or(Vec::new(), |lock| lock.holders.iter().map(|holder| holder.claim.number).collect()),
             other => panic!("{other:?}"),
         }
@@ -254,7 +254,9 @@ fn only_the_holder_can_change_its_note() {
     assert_eq!(partition.state.look(&watch(1)), None);
     assert_eq!(partition.run(proclaim(2)), Reply::NotHeld);
     assert_eq!(partition.run(proclaim(1)), granted(1));
-    let Some(Answer::Lock(Some(lock))) = partition.state.look(&watch(1)) else { panic!("no change seen") };
+    let Some(QueryResult::Lock(Some(lock))) = partition.state.look(&watch(1)) else {
+        panic!("no change seen")
+    };
     assert_eq!((lock.version, lock.holders[0].note.as_slice()), (Version(4), &b"new"[..]));
     assert_eq!(partition.state.look(&watch(4)), None);
 }
@@ -266,10 +268,10 @@ fn a_watch_of_a_claim_reports_the_grant_and_the_loss() {
     partition.acquire(2, LockMode::Exclusive);
     let watch = |number| Watch::Claim { name: "lock".into(), claim: claim(number) };
     assert_eq!(partition.state.look(&watch(2)), None);
-    assert_eq!(partition.state.look(&watch(3)), Some(Answer::Claim(ClaimState::Gone)));
+    assert_eq!(partition.state.look(&watch(3)), Some(QueryResult::Claim(ClaimState::Gone)));
     partition.release(1);
     let held = ClaimState::Held { token: FencingToken(3) };
-    assert_eq!(partition.state.look(&watch(2)), Some(Answer::Claim(held)));
+    assert_eq!(partition.state.look(&watch(2)), Some(QueryResult::Claim(held)));
 }
 
 #[test]
@@ -488,7 +490,7 @@ proptest! {
                 let queue = model.queues.get(name).cloned().unwrap_or_default();
                 bytes += queue.iter().map(|one| 1 + format!("note {}", one.number).len()).sum::<usize>();
                 due.extend(queue.iter().map(|one| one.until));
-                let Answer::Lock(view) = partition.state.query(&Query::Lock { name: name.into() }) else {
+                let QueryResult::Lock(view) = partition.state.query(&Query::Lock { name: name.into() }) else {
                     unreachable!()
                 };
                 let claims_of_name = view.map_or(Vec::new(), |view| [view.holders, view.waiters].concat());

@@ -24,7 +24,7 @@ impl Partition {
 
     fn get(&self, key: &str) -> Option<Entry> {
         match self.state.query(&Query::Get { key: key.into() }) {
-            Answer::Entry(entry) => entry,
+            QueryResult::Entry(entry) => entry,
             other => panic!("{other:?}"),
         }
     }
@@ -32,7 +32,7 @@ impl Partition {
     fn scan(&self, prefix: &str, after: &str, limit: u32) -> (Vec<String>, bool) {
         let query = Query::Scan { prefix: prefix.into(), after: after.into(), limit };
         match self.state.query(&query) {
-            Answer::Page { entries, more } => (
+            QueryResult::Page { entries, more } => (
                 entries.into_iter().map(|(key, _)| String::from_utf8(key.into_vec()).unwrap()).collect(),
                 more,
             ),
@@ -233,7 +233,7 @@ fn times_to_live_run_on_between_commands() {
     let mut partition = Partition::default();
     partition.run(put("k", "v", Some(50)));
     let at = |now| match partition.state.query_at(&Query::Get { key: b"k".to_vec() }, PartitionTime(now)) {
-        Answer::Entry(Some(entry)) => entry.ttl_ms,
+        QueryResult::Entry(Some(entry)) => entry.ttl_ms,
         other => panic!("{other:?}"),
     };
     assert_eq!((at(0), at(30), at(50), at(60)), (Some(50), Some(20), Some(0), Some(0)));
@@ -249,7 +249,7 @@ fn keys_by_checksum(
     for page in 0.. {
         let Some(begin) = from else { break };
         match partition.state.query(&Query::Keys { from: begin, limit, kind: None }) {
-            Answer::Keys { keys, next } => {
+            QueryResult::Keys { keys, next } => {
                 assert!(next.is_none_or(|next| next > begin));
                 found.extend(keys.into_iter().map(serde_bytes::ByteBuf::into_vec));
                 from = next;

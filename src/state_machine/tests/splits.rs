@@ -117,7 +117,7 @@ proptest! {
             let side = usize::from(cut().moves(name));
             let get = Query::Get { key: name.to_vec() };
             prop_assert_eq!(halves[side].state.query(&get), whole.state.query(&get));
-            prop_assert_eq!(halves[1 - side].state.query(&get), Answer::Entry(None));
+            prop_assert_eq!(halves[1 - side].state.query(&get), QueryResult::Entry(None));
         }
     }
 

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
     use crate::collection::Action;
     use crate::logged::{Condition, Kind};
-    use crate::{Answer, Command, Edits, PartitionTime, Query, push_string};
+    use crate::{Command, Edits, PartitionTime, Query, QueryResult, push_string};
     use roundtable_core::id::KeyRule;
     use roundtable_core::level::Level;
     use roundtable_core::mutation::finds;
@@ -385,7 +385,7 @@ mod tests {
         apply(&mut state, Operation::AgePrepared { up_to: lock.unwrap(), by_ms: 8000 });
         assert!(commit(&mut state, lock));
         let left = |key: &str| match state.query(&Query::Get { key: key.into() }) {
-            Answer::Entry(entry) => entry.map(|entry| entry.ttl_ms),
+            QueryResult::Entry(entry) => entry.map(|entry| entry.ttl_ms),
             other => panic!("{other:?}"),
         };
         assert_eq!(["a", "b", "c"].map(left), [None, Some(Some(1000)), Some(None)]);

@@ -1,6 +1,6 @@
 use super::*;
 use crate::testing::Partition;
-use crate::{Answer, Command, Operation, Origin, Query, Reply, StateMachine};
+use crate::{Command, Operation, Origin, Query, QueryResult, Reply, StateMachine};
 use roundtable_core::id::SessionId;
 
 const HOME: PartitionId = PartitionId(0);
@@ -41,7 +41,7 @@ impl Partition {
 
     fn text(&self, key: &str) -> Option<String> {
         match self.state.query(&Query::Get { key: key.into() }) {
-            Answer::Entry(entry) => entry.map(|entry| String::from_utf8(entry.value).unwrap()),
+            QueryResult::Entry(entry) => entry.map(|entry| String::from_utf8(entry.value).unwrap()),
             other => panic!("{other:?}"),
         }
     }
@@ -167,7 +167,7 @@ fn a_page_ends_before_a_key_that_is_changing() {
     let scan = |partition: &Partition, after: &str| {
         let query = Query::Scan { prefix: b"k".to_vec(), after: after.into(), limit: 10 };
         partition.state.read(&query, PartitionTime(0)).map(|answer| match answer {
-            Answer::Page { entries, more } => (entries.len(), more),
+            QueryResult::Page { entries, more } => (entries.len(), more),
             other => panic!("{other:?}"),
         })
     };
@@ -301,7 +301,7 @@ fn a_recovered_home_commits_nothing_that_it_may_have_committed_before() {
     assert_eq!(home.inquire(id(1)), Verdict::Abort);
     let part = changes([put("a", "1")]);
     assert_eq!(home.commit(id(1), &part, Version(7)), Transacted::Forgotten);
-    let Answer::HomeClock(clock) = home.state.query(&Query::HomeClock) else { panic!("no clock") };
+    let QueryResult::HomeClock(clock) = home.state.query(&Query::HomeClock) else { panic!("no clock") };
     let new = TransactionId { generation: clock.generation, ..id(2) };
     assert!(matches!(home.commit(new, &part, Version(7)), Transacted::Committed { .. }));
 }

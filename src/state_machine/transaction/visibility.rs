@@ -8,7 +8,7 @@
 use std::ops::Bound;
 
 use crate::kv::KeyRange;
-use crate::{Answer, Key, PartitionTime, Query, StateMachine};
+use crate::{Key, PartitionTime, Query, QueryResult, StateMachine};
 use roundtable_core::mutation::{Mutation, planted};
 
 impl StateMachine {
@@ -51,13 +51,13 @@ impl StateMachine {
     }
 
     /// The answer to a stale query. `None`: it has to wait for the last piece of a transaction.
-    pub fn read_stale(&self, query: &Query) -> Option<Answer> {
+    pub fn read_stale(&self, query: &Query) -> Option<QueryResult> {
         (!self.hides(query)).then(|| self.query(query))
     }
 
     /// The answer to a linearizable query at this time; see [`StateMachine::query_at`]. `None`: it has to wait for a
     /// transaction that is being decided or applied.
-    pub fn read(&self, query: &Query, now: PartitionTime) -> Option<Answer> {
+    pub fn read(&self, query: &Query, now: PartitionTime) -> Option<QueryResult> {
         if self.key_locks.is_empty() || planted(Mutation::ReadsPassLocks) {
             return Some(self.query_at(query, now));
         }
@@ -79,8 +79,8 @@ impl StateMachine {
                     if after < prefix { Bound::Included(&prefix[..]) } else { Bound::Excluded(&after[..]) };
                 let until = self.key_locks.first_unreadable(from).filter(|key| key.starts_with(prefix));
                 Some(self.page(query, KeyRange { prefix, after, until }, now)).filter(|page| match page {
-                    Answer::Page { entries, more: true } => !entries.is_empty(),
-                    Answer::Listed { entries, next: Some((next, _)) } => {
+                    QueryResult::Page { entries, more: true } => !entries.is_empty(),
+                    QueryResult::Listed { entries, next: Some((next, _)) } => {
                         !entries.is_empty() || until != Some(next)
                     }
                     _ => true,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::{BlockRefusal, Refusal};
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
@@ -20,12 +20,12 @@ pub struct CountBlocks {
     pub afresh: bool,
 }
 
-impl Ask for CountBlocks {
-    type Answer = Option<Box<BlockCount>>;
+impl NodeCall for CountBlocks {
+    type Output = Option<Box<BlockCount>>;
     const LEVEL: Level = Level::SEVEN;
 
     /// A node's service of blocks takes this request, so only a member without one gets here, as in the simulator.
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Answer, Refusal> {
+    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
         Ok(Some(Box::default()))
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use crate::raft::ReplicaCopy;
 use roundtable_core::codec::at_most;
@@ -23,8 +23,8 @@ pub struct ReplicaCopies(
     #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")] pub Vec<ReplicaCopy>,
 );
 
-impl Ask for ListCopies {
-    type Answer = ReplicaCopies;
+impl NodeCall for ListCopies {
+    type Output = ReplicaCopies;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<ReplicaCopies, Refusal> {
         member.copies(self.swarm)
@@ -44,8 +44,8 @@ pub struct ExportCopy {
     pub from: PartitionId,
 }
 
-impl Ask for ExportCopy {
-    type Answer = u64;
+impl NodeCall for ExportCopy {
+    type Output = u64;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<u64, Refusal> {
         member.export_copy(self, now)

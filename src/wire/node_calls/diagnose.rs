@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -18,8 +18,8 @@ pub const MAX_RIVALS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnose;
 
-impl Ask for Diagnose {
-    type Answer = Diagnosis;
+impl NodeCall for Diagnose {
+    type Output = Diagnosis;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Diagnosis, Refusal> {
         Ok(member.diagnose(now))
@@ -30,8 +30,8 @@ impl Ask for Diagnose {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reinstate;
 
-impl Ask for Reinstate {
-    type Answer = bool;
+impl NodeCall for Reinstate {
+    type Output = bool;
     const CHANGES: bool = true;
     const LEVEL: Level = Level::SEVEN;
 
@@ -45,7 +45,7 @@ impl Ask for Reinstate {
 pub struct Diagnosis {
     /// The rivals: one of each kind, those that prevail first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_RIVALS>")]
-    pub rivals: Vec<Rival>,
+    pub rivals: Vec<SwarmConflict>,
     /// Nodes that can't come back.
     #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")]
     pub expelled: Vec<NodeId>,
@@ -53,18 +53,18 @@ pub struct Diagnosis {
 
 /// A second swarm, a restored copy, or a twin of a node: clients may take it for this swarm, though it has other keys and locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rival {
+pub struct SwarmConflict {
     /// What it is.
-    pub kind: RivalKind,
+    pub kind: ConflictKind,
     /// Where it runs, if known.
     pub host: Option<IpAddr>,
     /// Whether clients should use it rather than the node that reports it.
     pub prevails: bool,
 }
 
-/// What a [`Rival`] is.
+/// What a [`SwarmConflict`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum RivalKind {
+pub enum ConflictKind {
     /// A swarm with the same name and secret. Both hold data.
     Swarm(SwarmId),
     /// A swarm that refuses the node, because it has replaced the node's secret.
@@ -73,7 +73,7 @@ pub enum RivalKind {
     Twin(NodeId),
 }
 
-impl RivalKind {
+impl ConflictKind {
     /// A swarm that was restored from a backup of the node's own. No swarm has this id. It is no variant, because
     /// released clients must decode it: they show it as a second swarm.
     pub const COPY: Self = Self::Swarm(SwarmId(0));

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member, SwarmView};
+use super::{Member, NodeCall, SwarmView};
 use crate::Refusal;
 use roundtable_core::id::SwarmId;
 use roundtable_core::time::Timestamp;
@@ -12,8 +12,8 @@ use roundtable_ring::Growth;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Routes;
 
-impl Ask for Routes {
-    type Answer = (SwarmView, Growth);
+impl NodeCall for Routes {
+    type Output = (SwarmView, Growth);
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(SwarmView, Growth), Refusal> {
         Ok((member.view(now)?, member.growth()))
@@ -29,8 +29,8 @@ pub struct Grow {
     pub depth: u8,
 }
 
-impl Ask for Grow {
-    type Answer = ();
+impl NodeCall for Grow {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {

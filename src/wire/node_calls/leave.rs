@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 
@@ -18,8 +18,8 @@ impl Leave {
         "this node cannot read its blocks of datasets, which may be last copies";
 }
 
-impl Ask for Leave {
-    type Answer = ();
+impl NodeCall for Leave {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
@@ -32,8 +32,8 @@ impl Ask for Leave {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discard;
 
-impl Ask for Discard {
-    type Answer = ();
+impl NodeCall for Discard {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {

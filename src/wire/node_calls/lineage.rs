@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::id::SwarmId;
 use roundtable_core::level::Level;
@@ -26,7 +26,7 @@ pub struct Lineage {
 
 /// Whether a swarm continues the swarm of a ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Descent {
+pub enum Ancestry {
     /// It is that swarm, or has it as an ancestor.
     Continues,
     /// It has nothing to do with that swarm.
@@ -62,13 +62,13 @@ impl Lineage {
     }
 
     /// Whether the swarm with this lineage and this `id` continues any of the `wanted` swarms.
-    pub fn descent(&self, id: SwarmId, wanted: &BTreeSet<SwarmId>) -> Descent {
+    pub fn descent(&self, id: SwarmId, wanted: &BTreeSet<SwarmId>) -> Ancestry {
         if self.ancestors.iter().chain([&id]).any(|known| known.is_among(wanted)) {
-            Descent::Continues
+            Ancestry::Continues
         } else if self.is_recorded && !self.has_gaps {
-            Descent::Stranger
+            Ancestry::Stranger
         } else {
-            Descent::Unknown
+            Ancestry::Unknown
         }
     }
 }
@@ -77,12 +77,12 @@ impl Lineage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetLineage;
 
-impl Ask for GetLineage {
-    type Answer = Option<Lineage>;
+impl NodeCall for GetLineage {
+    type Output = Option<Lineage>;
     const LEVEL: Level = Level::SEVEN;
 
     /// A node's runtime takes this request, so only a member without one gets here, as in the simulator.
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Answer, Refusal> {
+    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
         Ok(None)
     }
 }
@@ -96,8 +96,8 @@ pub struct AddLineage {
     pub lineage: Box<Lineage>,
 }
 
-impl Ask for AddLineage {
-    type Answer = ();
+impl NodeCall for AddLineage {
+    type Output = ();
     const LEVEL: Level = Level::SEVEN;
 
     /// As with [`GetLineage`].
@@ -125,15 +125,15 @@ mod tests {
     fn a_swarm_knows_its_ancestors_after_several_restores_and_at_any_depth() {
         let third = copy_of(&copy_of(&Lineage::of_new_swarm(Level::LATEST), 1), 2);
         let descent = |wanted| third.descent(id(3), &[wanted].into());
-        assert_eq!([id(1), id(2).at_depth(2), id(3).at_depth(1)].map(descent), [Descent::Continues; 3]);
-        assert_eq!(descent(id(4)), Descent::Stranger);
+        assert_eq!([id(1), id(2).at_depth(2), id(3).at_depth(1)].map(descent), [Ancestry::Continues; 3]);
+        assert_eq!(descent(id(4)), Ancestry::Stranger);
     }
 
     #[test]
     fn a_swarm_of_a_lower_level_cannot_tell_and_neither_can_its_copies() {
         let old = Lineage::of_new_swarm(Level::SIX);
         for lineage in [old.clone(), copy_of(&old, 1), copy_of(&copy_of(&old, 1), 2)] {
-            assert_eq!(lineage.descent(id(3), &[id(4)].into()), Descent::Unknown);
+            assert_eq!(lineage.descent(id(3), &[id(4)].into()), Ancestry::Unknown);
         }
     }
 
@@ -145,6 +145,6 @@ mod tests {
             assert!(lineage.merge(&first.passed_on(id(number))));
         }
         assert!(!lineage.merge(&first.passed_on(id(0))));
-        assert_eq!(lineage.descent(id(9999), &[id(0)].into()), Descent::Unknown);
+        assert_eq!(lineage.descent(id(9999), &[id(0)].into()), Ancestry::Unknown);
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Latency, Member};
+use super::{Latency, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::MemoryParts;
@@ -11,8 +11,8 @@ use roundtable_state_machine::MemoryParts;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetLoad;
 
-impl Ask for GetLoad {
-    type Answer = Box<NodeLoad>;
+impl NodeCall for GetLoad {
+    type Output = Box<NodeLoad>;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Box<NodeLoad>, Refusal> {
         Ok(Box::new(member.load(now)))

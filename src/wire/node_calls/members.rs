@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
-use super::{Ask, Labels, MAX_LABELS_BYTES, MAX_SHOWN_MEMBERS, Member, NodeName};
+use super::{Labels, MAX_LABELS_BYTES, MAX_SHOWN_MEMBERS, Member, NodeCall, NodeName};
 use crate::Refusal;
 use roundtable_core::codec::{at_most, encode};
 use roundtable_core::id::NodeId;
@@ -40,8 +40,8 @@ impl ListMembers {
     pub const WAIT: Duration = Duration::from_secs(3);
 }
 
-impl Ask for ListMembers {
-    type Answer = MemberList;
+impl NodeCall for ListMembers {
+    type Output = MemberList;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<MemberList, Refusal> {
         member.members(now)
@@ -70,8 +70,8 @@ impl ChangeLabels {
     }
 }
 
-impl Ask for ChangeLabels {
-    type Answer = Labels;
+impl NodeCall for ChangeLabels {
+    type Output = Labels;
     const CHANGES: bool = true;
     const LEVEL: Level = Level::SEVEN;
 
@@ -171,8 +171,8 @@ pub struct DialBack {
     pub node: NodeId,
 }
 
-impl Ask for DialBack {
-    type Answer = bool;
+impl NodeCall for DialBack {
+    type Output = bool;
 
     /// The answer takes I/O, so a node's runtime gives it. A member without a network refuses.
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<bool, Refusal> {

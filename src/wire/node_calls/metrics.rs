@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member, NodeStatus};
+use super::{Member, NodeCall, NodeStatus};
 use crate::Refusal;
 use roundtable_core::id::JobId;
 use roundtable_core::time::Timestamp;
@@ -19,8 +19,8 @@ pub const LATENCY_BOUNDS_US: [u64; 14] = [
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metrics;
 
-impl Ask for Metrics {
-    type Answer = Box<NodeMetrics>;
+impl NodeCall for Metrics {
+    type Output = Box<NodeMetrics>;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Box<NodeMetrics>, Refusal> {
         Ok(Box::new(member.metrics(now)))
@@ -31,8 +31,8 @@ impl Ask for Metrics {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountCacheHits;
 
-impl Ask for CountCacheHits {
-    type Answer = u64;
+impl NodeCall for CountCacheHits {
+    type Output = u64;
     const LEVEL: roundtable_core::level::Level = roundtable_core::level::Level::SEVEN;
 
     /// Only a node's runtime knows its clients.

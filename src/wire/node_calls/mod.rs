@@ -32,20 +32,20 @@ use serde::{Deserialize, Serialize};
 
 pub use block_count::{BlockCount, CopyGroup, DatasetTally, MAX_COPY_GROUPS, PeerBlocks};
 pub use copies::ReplicaCopies;
-pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
+pub use diagnose::{ConflictKind, Diagnosis, MAX_RIVALS, SwarmConflict};
 pub use labels::{LabelError, Labels, MAX_LABELS_BYTES};
-pub use lineage::{Descent, Lineage, MAX_ANCESTORS};
+pub use lineage::{Ancestry, Lineage, MAX_ANCESTORS};
 pub use load::NodeLoad;
 pub use members::{MAX_PROFILES, MemberInfo, MemberList, Presence, Profile};
 pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
 pub use names::{MemberNames, NodeName};
-pub use peers::{Handicap, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
+pub use peers::{LeaderPenalty, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
 pub use ready::StartPhase;
 pub use redis::RedisPorts;
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
-pub use upgrade::{Description, Facts};
+pub use upgrade::{Description, MemberMetadata};
 pub use verify::{ReplicaDigests, Verification, VerifyStep};
 pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
 
@@ -57,9 +57,9 @@ use roundtable_core::time::Timestamp;
 use roundtable_ring::{Growth, PlacementPolicy, PolicyChange};
 
 /// A request that one node answers itself.
-pub trait Ask {
+pub trait NodeCall {
     /// The type of the answer.
-    type Answer;
+    type Output;
 
     /// Whether the request changes anything. If its answer is lost, the change may have happened.
     const CHANGES: bool = false;
@@ -71,7 +71,7 @@ pub trait Ask {
     ///
     /// # Errors
     /// If the member refuses.
-    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Self::Answer, Refusal>;
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Self::Output, Refusal>;
 }
 
 /// The functions of a member that answer requests.
@@ -256,10 +256,10 @@ pub trait Member {
     }
 }
 
-/// An [`Ask`] in the list of requests, which can therefore be sent.
-pub trait Listed: Ask + Into<Request> {
+/// An [`NodeCall`] in the list of requests, which can therefore be sent.
+pub trait Listed: NodeCall + Into<Request> {
     /// Takes the answer from a response; `None`: it answers another request.
-    fn answer_in(response: Response) -> Option<Self::Answer>;
+    fn answer_in(response: Response) -> Option<Self::Output>;
 }
 
 /// Generates the request and response enums and their conversions.
@@ -276,14 +276,14 @@ macro_rules! requests {
         /// The answer to the [`NodeRequest`] of the same name.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         pub enum NodeResponse {
-            $($(#[$doc])* $name(<$name as Ask>::Answer),)*
+            $($(#[$doc])* $name(<$name as NodeCall>::Output),)*
         }
 
         impl NodeRequest {
             /// The level that the request and its answer belong to.
             pub fn level(&self) -> Level {
                 match self {
-                    $(Self::$name(_) => <$name as Ask>::LEVEL,)*
+                    $(Self::$name(_) => <$name as NodeCall>::LEVEL,)*
                 }
             }
 
@@ -306,7 +306,7 @@ macro_rules! requests {
             }
 
             impl Listed for $name {
-                fn answer_in(response: Response) -> Option<<Self as Ask>::Answer> {
+                fn answer_in(response: Response) -> Option<<Self as NodeCall>::Output> {
                     match response {
                         Response::Node(NodeResponse::$name(answer)) => Some(answer),
                         _ => None,

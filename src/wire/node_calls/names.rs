@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
@@ -50,8 +50,8 @@ impl From<NodeName> for String {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names;
 
-impl Ask for Names {
-    type Answer = MemberNames;
+impl NodeCall for Names {
+    type Output = MemberNames;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<MemberNames, Refusal> {
         let mut names = member.names();

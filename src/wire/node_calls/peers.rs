@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
@@ -41,8 +41,8 @@ pub struct LinkQuality {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListPeers;
 
-impl Ask for ListPeers {
-    type Answer = PeerReport;
+impl NodeCall for ListPeers {
+    type Output = PeerReport;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<PeerReport, Refusal> {
         let mut peers = member.peers(now);
@@ -67,7 +67,7 @@ pub struct PeerView {
     /// Whether the member answered when the node dialled it back. `None`: the node has not tried that lately.
     pub can_be_dialled: Option<bool>,
     /// Why the node keeps the lead of partitions that the member owns.
-    pub passed_over: Option<Handicap>,
+    pub passed_over: Option<LeaderPenalty>,
 }
 
 impl PeerView {
@@ -80,7 +80,7 @@ impl PeerView {
 /// Why a voter should not lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Handicap {
+pub enum LeaderPenalty {
     /// Its links stall or break, or its disk is slow.
     Unsteady,
     /// It is much farther from a majority than another voter.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::id::SwarmId;
 use roundtable_core::time::Timestamp;
@@ -12,8 +12,8 @@ use roundtable_ring::{PlacementPolicy, PolicyChange};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetPolicy;
 
-impl Ask for GetPolicy {
-    type Answer = PlacementPolicy;
+impl NodeCall for GetPolicy {
+    type Output = PlacementPolicy;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<PlacementPolicy, Refusal> {
         member.policy()
@@ -29,8 +29,8 @@ pub struct ChangePolicy {
     pub change: PolicyChange,
 }
 
-impl Ask for ChangePolicy {
-    type Answer = ();
+impl NodeCall for ChangePolicy {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 
@@ -21,8 +21,8 @@ pub enum StartPhase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetStartPhase;
 
-impl Ask for GetStartPhase {
-    type Answer = StartPhase;
+impl NodeCall for GetStartPhase {
+    type Output = StartPhase;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<StartPhase, Refusal> {
         member.start_phase()
@@ -33,8 +33,8 @@ impl Ask for GetStartPhase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteReady;
 
-impl Ask for NoteReady {
-    type Answer = ();
+impl NodeCall for NoteReady {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<(), Refusal> {

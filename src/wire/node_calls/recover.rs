@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
@@ -19,8 +19,8 @@ pub struct Recover {
     pub empty: bool,
 }
 
-impl Ask for Recover {
-    type Answer = ();
+impl NodeCall for Recover {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
@@ -20,8 +20,8 @@ pub struct RedisPorts(
     #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")] pub Vec<(NodeId, SocketAddr)>,
 );
 
-impl Ask for RedisPort {
-    type Answer = RedisPorts;
+impl NodeCall for RedisPort {
+    type Output = RedisPorts;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<RedisPorts, Refusal> {
         member.redis_ports(self.0).map(RedisPorts)

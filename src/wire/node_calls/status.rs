@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::raft::Quorum;
 use crate::{Refusal, SwarmState};
 use roundtable_core::codec::at_most;
@@ -19,8 +19,8 @@ const MAX_LISTENING: usize = 4096;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status;
 
-impl Ask for Status {
-    type Answer = Box<NodeStatus>;
+impl NodeCall for Status {
+    type Output = Box<NodeStatus>;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Box<NodeStatus>, Refusal> {
         Ok(Box::new(member.status(now)))

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
 
@@ -11,8 +11,8 @@ use roundtable_core::time::Timestamp;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop;
 
-impl Ask for Stop {
-    type Answer = ();
+impl NodeCall for Stop {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {

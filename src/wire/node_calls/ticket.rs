@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::time::Timestamp;
@@ -11,8 +11,8 @@ use roundtable_core::time::Timestamp;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTicket;
 
-impl Ask for JoinTicket {
-    type Answer = Hidden<String>;
+impl NodeCall for JoinTicket {
+    type Output = Hidden<String>;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<Hidden<String>, Refusal> {
         Ok(member.ticket())

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, MAX_SHOWN_MEMBERS, Member, NodeName};
+use super::{MAX_SHOWN_MEMBERS, Member, NodeCall, NodeName};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
@@ -12,7 +12,7 @@ use roundtable_ring::{Growth, Host, MAX_PARTITIONS};
 
 /// What a member tells the others about itself, beside what gossip carries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts {
+pub struct MemberMetadata {
     /// The level of its swarm, as it is on its disk.
     pub level: Level,
     /// Its name for people.
@@ -29,8 +29,8 @@ pub struct Facts {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Describe;
 
-impl Ask for Describe {
-    type Answer = Description;
+impl NodeCall for Describe {
+    type Output = Description;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Description, Refusal> {
         member.describe()
@@ -43,7 +43,7 @@ pub struct Description {
     /// The level of its binary.
     pub program: Level,
     /// What it tells other members.
-    pub facts: Facts,
+    pub metadata: MemberMetadata,
     /// The level of each partition that it has a replica of.
     #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
     pub partitions: Vec<(PartitionId, Level)>,
@@ -65,8 +65,8 @@ pub struct Finish {
     pub level: Level,
 }
 
-impl Ask for Finish {
-    type Answer = ();
+impl NodeCall for Finish {
+    type Output = ();
     const CHANGES: bool = true;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<(), Refusal> {

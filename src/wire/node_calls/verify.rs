@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use crate::raft::{MAX_REPLICAS, StateDigest};
 use roundtable_core::codec::at_most;
@@ -14,8 +14,8 @@ use roundtable_ring::MAX_PARTITIONS;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verify;
 
-impl Ask for Verify {
-    type Answer = ();
+impl NodeCall for Verify {
+    type Output = ();
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
         member.verify(now)
@@ -26,8 +26,8 @@ impl Ask for Verify {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetVerification;
 
-impl Ask for GetVerification {
-    type Answer = Verification;
+impl NodeCall for GetVerification {
+    type Output = Verification;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Verification, Refusal> {
         Ok(member.verification())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -20,8 +20,8 @@ pub const MAX_SHOWN_MEMBERS: usize = 2 * MAX_MEMBERS;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View;
 
-impl Ask for View {
-    type Answer = SwarmView;
+impl NodeCall for View {
+    type Output = SwarmView;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<SwarmView, Refusal> {
         member.view(now)

@@ -13,7 +13,7 @@ use roundtable_core::level::Level;
 use roundtable_wire::raft::ConfigStep;
 use roundtable_state_machine::collection::Action;
 use roundtable_state_machine::{Command, Kind};
-use roundtable_wire::{Handicap, Message, Request, Response, encode};
+use roundtable_wire::{LeaderPenalty, Message, Request, Response, encode};
 use serde::Serialize;
 
 /// The encoding of a value, the names in it, and its level if it has one.
@@ -89,7 +89,7 @@ fn main() {
     record!("gossip", 50_000, Gossip, |_| None);
     record!("gossip-header", 50_000, WireHeader, |_| None);
     record!("gossip-member", 10_000, WireMember, |_| None);
-    record!("handicap", 100, Handicap, |_| None);
+    record!("handicap", 100, LeaderPenalty, |_| None);
     record!("message", 500_000, Message, |message| Some(message.level()));
     record!("request", 4_000_000, Request, |request| Some(request.level()));
     record!("response", 4_000_000, Response, |response| match response {

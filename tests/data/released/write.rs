@@ -438,7 +438,7 @@ async fn contenders(writer: &mut Writer) {
     let claim = |number| Claim { session: SESSION, number };
     let contend = |number, mode, place_ms, wait_ms| {
         let (name, note) = (key("contended"), b"a note".to_vec());
-        Operation::Contend { name, claim: claim(number), mode, lease_ms: 600_000, place_ms, wait_ms, note }
+        Operation::AcquireQueued { name, claim: claim(number), mode, lease_ms: 600_000, place_ms, wait_ms, note }
     };
     let Reply::Granted { token } = writer.send(contend(41, LockMode::Exclusive, 500_000, None)).await else {
         panic!()

@@ -8,7 +8,7 @@ use roundtable::{
 };
 use roundtable_core::access::AccessList;
 use roundtable_net::Role;
-use roundtable_net::{Net, Rpc};
+use roundtable_net::Rpc;
 use roundtable_state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
 use roundtable_wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,

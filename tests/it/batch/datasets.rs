@@ -11,7 +11,7 @@ use roundtable::{BlockRefusal, Connection, DatasetError, Error, Format, Node};
 use roundtable_client::health::problems::ProblemKind;
 use roundtable_client::health::ready::readiness;
 use roundtable_client::health::stopping::{StopSafety, stop_safety};
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_core::dataset::MAX_BLOCK_BYTES;
 
 use crate::fixtures::datasets::{get, lines, put};
@@ -281,9 +281,9 @@ async fn a_node_reports_that_its_block_store_is_full() {
     assert_eq!(get(&client, "small").await.unwrap(), small);
 }
 
-async fn checkup(node: &Node) -> Checkup {
+async fn checkup(node: &Node) -> HealthReport {
     let client = client_of(node);
-    Checkup::look(&client, client.view().await.unwrap(), Purpose::Members).await
+    HealthReport::look(&client, client.view().await.unwrap(), HealthScope::Members).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

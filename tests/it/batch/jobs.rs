@@ -10,7 +10,6 @@ use roundtable::{
     Connection, DatasetError, Format, Job, JobError, JobStage, Limits, NodeBuilder, Program, ProgramError,
     ProgramSite as Site, StartError, WorkError, sum,
 };
-use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roundtable::{Format, MIN_JOB_MEMORY, Node, Order, Program, SortKey as Key};
-use roundtable_net::Rpc;
 use roundtable_wire::RANGE_BLOCKS;
 use tempfile::TempDir;
 

@@ -7,7 +7,6 @@ use futures::TryStreamExt;
 use roundtable::{
     Client, Connection, DatasetError, Format, Node, Order, SortError, SortKey as Key, SortStage,
 };
-use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::program::Machine;

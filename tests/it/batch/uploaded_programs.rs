@@ -6,7 +6,6 @@ use roundtable::{
     Connection, Format, Job, JobError, Limits, Node, ProgramError, ProgramRef, ProgramSite as Site,
     UploadError, WorkError,
 };
-use roundtable_net::Rpc;
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};

@@ -186,7 +186,7 @@ async fn a_node_counts_the_writes_that_its_own_client_refuses() {
     // One poll queues a write.
     backlog.retain_mut(|put| put.now_or_never().is_none());
     // Until the node has answered a write of this burst, the client would call it unreachable.
-    client.for_new_caller().put("overtakes", value()).await.unwrap();
+    client.internal().for_new_caller().put("overtakes", value()).await.unwrap();
     // These wait behind the backlog, which takes far longer than their deadline.
     let hasty = client.with_deadline(std::time::Duration::from_millis(20));
     let puts = futures::future::join_all((0..10).map(|_| hasty.put("key", value()))).await;

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roundtable::{Client, Error, LockError, LockGuard, Node, NodeId};
-use roundtable_net::Rpc;
 use roundtable_ring::{PartitionCount, RingPosition};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -57,7 +57,7 @@ async fn more_waits_than_a_link_takes_requests_block_no_write() {
         workers.push(worker);
     }
     let all_wait = async {
-        while client.ask(leader, roundtable_wire::Metrics).await.unwrap().watches < 4500 {
+        while client.internal().ask(leader, roundtable_wire::Metrics).await.unwrap().watches < 4500 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };

@@ -9,9 +9,9 @@ use futures::TryStreamExt as _;
 use roundtable::{Error, FencingToken, Format, Level, Node, NodeId, PartitionId, ReplicaCount, SwarmId};
 use roundtable_client::backup::{RestoreMode, TimeOff};
 use roundtable_core::codec::decode;
-use roundtable_state_machine::{Answer, Query, StateMachine};
+use roundtable_state_machine::{Query, QueryResult, StateMachine};
 use roundtable_storage::{DataDir, Store, StoreConfig};
-use roundtable_wire::{Descent, GetLineage, GetPolicy};
+use roundtable_wire::{Ancestry, GetLineage, GetPolicy};
 
 use crate::fixtures::redis::{Redis, serve};
 use crate::fixtures::releases::{Release, copy, fixture};
@@ -69,7 +69,7 @@ async fn assert_has_the_keys(node: &Node, folder: &str, source: Source) {
     let mut expected = BTreeMap::new();
     for (_, snapshot) in snapshots(folder).into_values() {
         let all = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1000 };
-        let Answer::Page { entries, .. } = StateMachine::restore(&snapshot).unwrap().query(&all) else {
+        let QueryResult::Page { entries, .. } = StateMachine::restore(&snapshot).unwrap().query(&all) else {
             panic!()
         };
         expected.extend(entries.into_iter().map(|(key, entry)| (key.to_vec(), entry)));
@@ -118,7 +118,7 @@ async fn assert_has_the_collections_and_databases(node: &Node, folder: &str, sou
 
 /// From level 3 on, the swarm keeps five replicas, and has removed a node.
 async fn assert_has_the_policy(node: &Node, level: u8) {
-    let policy = client_of(node).ask(node.id(), GetPolicy).await.unwrap();
+    let policy = client_of(node).internal().ask(node.id(), GetPolicy).await.unwrap();
     let found = (policy.replicas(), policy.has_removed(NodeId::from_public_key([3; 32])));
     assert_eq!(found, if level >= 3 { (ReplicaCount::Five, true) } else { (ReplicaCount::Three, false) });
 }
@@ -151,12 +151,12 @@ async fn assert_has_the_files(node: &Node, folder: &str) {
 
 /// From level 7 on, the swarm continues two others, and knows that it continues no third. Before that, it can't tell.
 async fn assert_has_the_ancestors(node: &Node, folder: &str) {
-    let lineage = client_of(node).ask(node.id(), GetLineage).await.unwrap().unwrap();
+    let lineage = client_of(node).internal().ask(node.id(), GetLineage).await.unwrap().unwrap();
     let descent = |number: u128| lineage.descent(node.swarm().unwrap(), &[SwarmId(number << 64)].into());
     let expected = if level_of(folder) >= 7 {
-        [Descent::Continues, Descent::Continues, Descent::Stranger]
+        [Ancestry::Continues, Ancestry::Continues, Ancestry::Stranger]
     } else {
-        [Descent::Unknown; 3]
+        [Ancestry::Unknown; 3]
     };
     assert_eq!([2, 3, 4].map(descent), expected, "{folder}");
 }
@@ -197,6 +197,7 @@ async fn the_backup_of_each_release_is_restored_whole() {
         let mut backup = Cursor::new(fs::read(fixture(folder).join("backup")).unwrap());
         // The keys with a time to live have expired long ago.
         client_of(&node)
+            .internal()
             .restore_as(&mut backup, RestoreMode::Checked, TimeOff::Ignored, |_| {})
             .await
             .unwrap();

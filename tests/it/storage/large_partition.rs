@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use roundtable::Client;
-use roundtable_net::Rpc;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::fixtures::swarm::{client_of, machine, on, settled, start, within};

@@ -8,7 +8,7 @@ use crate::connect::Client;
 use crate::output::advice::aimed;
 use crate::output::render::{Output, harmless};
 use roundtable_client::Error;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, standing};
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn list(client: &Client, output: Output) -> Result<(String, Vec<String>), Error> {
     let view = named_view(client).await?;
     let details = MemberDetails::look(client, view.node).await;
-    let checkup = Checkup::look(client, view, Purpose::Members).await;
+    let checkup = HealthReport::look(client, view, HealthScope::Members).await;
     Ok((harmless(&members_text(&checkup.view, details, &checkup.statuses, output)), problems(&checkup)))
 }
 
@@ -31,13 +31,13 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(String, Vec
 pub(super) async fn show_problems(client: Client, screen: Screen) {
     // `follow` reports a swarm that doesn't answer.
     let Ok(view) = named_view(&client).await else { return };
-    for line in problems(&Checkup::look(&client, view, Purpose::Members).await) {
+    for line in problems(&HealthReport::look(&client, view, HealthScope::Members).await) {
         // A closed screen ends the chat elsewhere.
         drop(screen.show(&aimed(&line)).await);
     }
 }
 
-fn problems(checkup: &Checkup) -> Vec<String> {
+fn problems(checkup: &HealthReport) -> Vec<String> {
     checkup.problems().iter().map(ToString::to_string).collect()
 }
 

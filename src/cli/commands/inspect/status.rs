@@ -18,7 +18,7 @@ use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::ready::{Unready, readiness, status_after_elections};
 use roundtable_client::health::rivals::{diagnose, objection};
-use roundtable_client::health::{Checkup, Gathered, Purpose};
+use roundtable_client::health::{Gathered, HealthReport, HealthScope};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{memory_text, missing_json, missing_text, name};
@@ -82,7 +82,7 @@ pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer
     };
     let known = Gathered { diagnosis: Some(diagnosis), ..Gathered::default() };
     let (checkup, load, delay) = tokio::join!(
-        Checkup::complete(client, view, Purpose::Status, known),
+        HealthReport::complete(client, view, HealthScope::Status, known),
         LoadReport::look(client, status.node),
         lock_delay::left(client)
     );

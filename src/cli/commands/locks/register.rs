@@ -14,9 +14,9 @@ use crate::options::input::{Key, Source};
 use crate::os::words::ON_COMMANDS;
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
-use crate::output::outlet;
+use crate::output::queue;
 use crate::output::render::{Output, note, printable};
-use crate::supervisor::{Attended, Launch, passed_on};
+use crate::supervisor::{GuardedCommand, Launch, passed_on};
 use roundtable_client::Registration;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
@@ -67,7 +67,7 @@ impl Command for Register {
 impl Register {
     async fn register(self, value: Vec<u8>, session: &Session, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
-        outlet::detach_errors()?;
+        queue::detach_errors()?;
         let registering = session
             .client
             .register(self.key.0, value)
@@ -141,7 +141,7 @@ async fn release(registration: Registration) {
 }
 
 /// Waits until the command exits. `None`: it was asked to end before that.
-async fn attend(command: &mut Attended<'_>, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
+async fn attend(command: &mut GuardedCommand<'_>, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
     loop {
         tokio::select! {
             signal = signals.next() => if signal == Signal::HUP {

@@ -18,7 +18,7 @@ use crate::options::input::Key;
 use crate::os::{self, words::ON_COMMANDS};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
-use crate::supervisor::{Attended, Launch, cannot_start};
+use crate::supervisor::{GuardedCommand, Launch, cannot_start};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 use roundtable_client::{Owner, PoolMember, Serve, Shard, ShardError, ShardResult, Shards as Pool};
@@ -191,7 +191,7 @@ impl Commands {
 /// At `closing`, the command gets SIGTERM, and time to save. Returns its status if it has ended by itself, or has failed
 /// to save.
 async fn attend(
-    command: &mut Attended<'_>,
+    command: &mut GuardedCommand<'_>,
     closing: impl Future<Output = ()>,
 ) -> io::Result<Option<ExitStatus>> {
     tokio::select! {

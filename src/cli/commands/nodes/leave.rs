@@ -17,7 +17,7 @@ use crate::systemd::End;
 use roundtable_client::health::blocks::count_of;
 use roundtable_client::health::may_stop::blocks_text;
 use roundtable_client::health::problems::{refusal_advice, refusal_text};
-use roundtable_client::health::{Checkup, Purpose, missing};
+use roundtable_client::health::{HealthReport, HealthScope, missing};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
@@ -145,7 +145,7 @@ impl Leave {
             Err(Error::NoQuorum) => {
                 let status = client.status(node).await?;
                 let view = client.view_of(node).await?;
-                let checkup = Checkup::look(client, view, Purpose::Quorum).await;
+                let checkup = HealthReport::look(client, view, HealthScope::Quorum).await;
                 let advice = checkup.quorum_loss().advice();
                 Err(Failure::new(Code::NoQuorum, without_quorum(&status, &checkup.view.members, &advice)))
             }

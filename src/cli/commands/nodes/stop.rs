@@ -15,7 +15,7 @@ use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::health::stopping::{StopSafety, loss_warning, stop_safety};
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::units::parse_duration;
 use roundtable_client::report::view::name;
 use roundtable_client::{Client, Error, LockError};
@@ -121,7 +121,7 @@ impl Command for Stop {
 /// How many partitions lose their quorum with the node; `None`: not known.
 async fn lost_without(client: &Client, node: NodeId) -> Option<usize> {
     let view = client.view_of(node).await.ok()?;
-    Some(Checkup::look(client, view, Purpose::Quorum).await.lost_by_stop())
+    Some(HealthReport::look(client, view, HealthScope::Quorum).await.lost_by_stop())
 }
 
 fn refusal(node: NodeId, why: &str) -> Failure {

@@ -31,7 +31,7 @@ use roundtable_core::private;
 use roundtable_net::Ticket;
 use roundtable_net::rendezvous::swarms_here;
 use roundtable_node::Reach;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 const COPIED: &str =
     "it runs a copy of this program, which `cargo clean` leaves alone. Install again after a new build.\n";
@@ -230,7 +230,7 @@ impl Plan {
             ));
         }
         match &self.up.data_dir {
-            Some(path) if self.is_new && KeptNode::read(path).is_ok_and(|node| node.swarm.is_some()) => {
+            Some(path) if self.is_new && DataDirInfo::read(path).is_ok_and(|node| node.swarm.is_some()) => {
                 Err(refusal(format!(
                     "{} has data. Move that directory away, or add `--unset data-dir`.",
                     path.display()

@@ -16,7 +16,7 @@ use roundtable_client::connection::{GIVE_A_TICKET, split};
 use roundtable_client::health::may_stop::MayStop;
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::rivals::diagnose;
-use roundtable_client::health::{Checkup, Gathered, Purpose};
+use roundtable_client::health::{Gathered, HealthReport, HealthScope};
 use roundtable_client::report::names;
 use roundtable_client::report::view::plain_address;
 use roundtable_client::{Client, ConnectError, Connection};
@@ -74,7 +74,7 @@ pub(crate) async fn look(client: &Client, node: NodeId) -> Findings {
         return Findings { problems: Problem::of_rivals(&diagnosis, None), ..Findings::default() };
     };
     let known = Gathered { here: vec![node], diagnosis: Some(diagnosis), ..Gathered::default() };
-    let checkup = Checkup::complete(client, view, Purpose::Service, known).await;
+    let checkup = HealthReport::complete(client, view, HealthScope::Service, known).await;
     Findings {
         problems: checkup.problems(),
         verdict: Some(checkup.health().node),

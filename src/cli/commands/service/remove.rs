@@ -13,7 +13,7 @@ use crate::output::render::{Output, note};
 use crate::systemd::{Record, remove_files};
 use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::health::stopping::loss_warning;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
 use roundtable_core::member::MemberState;
@@ -64,7 +64,7 @@ impl NodeService {
             (true, false) => DATA_STAYS.to_owned(),
             (true, true) => DATA_STAYS.to_owned() + &membership(checkup.as_ref()),
         };
-        let needed_in_partitions = checkup.as_ref().map(Checkup::lost_by_stop);
+        let needed_in_partitions = checkup.as_ref().map(HealthReport::lost_by_stop);
         output.answer(
             || format!("stopped the node and removed {}{data}{lingers}", self.unit.display()),
             || {
@@ -80,17 +80,17 @@ impl NodeService {
 }
 
 /// The swarm as the service's node sees it, if that answers.
-async fn look(record: &Record) -> Option<Checkup> {
+async fn look(record: &Record) -> Option<HealthReport> {
     let (connection, _) = reach(record, ANSWER_LIMIT).await?;
     let client = connection.client().with_deadline(ANSWER_LIMIT);
-    Some(Checkup::look(&client, named_view(&client).await.ok()?, Purpose::Quorum).await)
+    Some(HealthReport::look(&client, named_view(&client).await.ok()?, HealthScope::Quorum).await)
 }
 
 /// A line that says how the membership of the node ends. `checkup` is from before its stop.
-fn membership(checkup: Option<&Checkup>) -> String {
+fn membership(checkup: Option<&HealthReport>) -> String {
     const STAYS: &str = "\nthe node stays a member of its swarm";
     const LEAVE: &str = "To take it out for good, run `roundtable up` and then `roundtable leave`";
-    let Some(checkup @ Checkup { view, .. }) = checkup else {
+    let Some(checkup @ HealthReport { view, .. }) = checkup else {
         return format!(
             "{STAYS}. {LEAVE}. While the others have a quorum, `roundtable remove NODE` there does that too."
         );
@@ -117,7 +117,7 @@ fn a_member_that_has_left_is_no_other_machine_and_a_dead_one_is() {
         view.members[1].state = state;
         view.members[1].on_ring = false;
         let (layout, differences) = Default::default();
-        membership(Some(&Checkup::of(view, Vec::new(), layout, differences)))
+        membership(Some(&HealthReport::of(view, Vec::new(), layout, differences)))
             .contains("no other node holds data")
     };
     assert_eq!([MemberState::Left, MemberState::Dead].map(is_last), [true, false]);

@@ -15,7 +15,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_net::Ticket;
 use roundtable_net::rendezvous::{RegisteredStage, Registration};
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 
 fn id(number: u8) -> SwarmId {
     SwarmId(u128::from(number) << 124)
@@ -53,12 +53,12 @@ fn machine(words: &str) -> Known {
             }),
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));
-                let node = KeptNode {
+                let node = DataDirInfo {
                     swarm,
                     swarm_name: name,
                     joined,
                     secret: ticket.secret,
-                    ..KeptNode::default()
+                    ..DataDirInfo::default()
                 };
                 directories.push((index.to_string().into(), node));
             }

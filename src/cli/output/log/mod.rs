@@ -14,8 +14,8 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::journal::{Priority, is_journal, prefixed};
-use super::outlet::Stream;
 use super::progress::ErrorLines;
+use super::queue::Stream;
 use super::render::Format;
 use multicast::RefusedMulticast;
 use tracing::{Level, Metadata};

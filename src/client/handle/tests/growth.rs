@@ -145,7 +145,7 @@ async fn a_page_without_progress_ends_a_list() {
     let partition = client.internal().known_view().await.unwrap().partition_of(b"");
     let query = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1 };
     let read =
-        |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
+        |answer| if let QueryResult::Page { entries, more } = answer { Some((entries, more)) } else { None };
     assert!(client.read_page(partition, b"", &query, read).await.is_ok());
     assert!(client.read_page(partition, b"key00000", &query, read).await.is_err());
     assert!(client.read_page::<()>(partition, b"", &query, |_| Some((Vec::new(), true))).await.is_err());

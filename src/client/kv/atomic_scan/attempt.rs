@@ -22,7 +22,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_net::future::try_join_all;
 use roundtable_state_machine::{
-    Activity, Answer, Bookmark, ChangesPage, ChangesQuery, Database, PrefixLease, Query, Selection,
+    Activity, Bookmark, ChangesPage, ChangesQuery, Database, PrefixLease, Query, QueryResult, Selection,
 };
 
 /// Partitions that are asked at the same time.
@@ -226,7 +226,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
                 }
             };
             let page = match client.internal().read_at(partition, Query::Changed(query.into())).await {
-                Ok(Answer::Changed(page)) => *page,
+                Ok(QueryResult::Changed(page)) => *page,
                 Ok(_) => return Err(failed(unexpected())),
                 Err(Error::Split) => {
                     let halves = partition.halves().map_err(failed)?;

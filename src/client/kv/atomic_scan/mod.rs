@@ -38,7 +38,6 @@ use super::listing::ListBudget;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, InternalClient, Outcome};
 use attempt::{Attempt, Stop};
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_state_machine::{Database, Entry, PageSize};
 

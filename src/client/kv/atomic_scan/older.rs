@@ -25,7 +25,7 @@ use crate::routing::map::PartitionRef;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_net::future::try_join_all;
-use roundtable_state_machine::{Answer, Database, Position, Query, Watch};
+use roundtable_state_machine::{Database, Position, Query, QueryResult, Watch};
 
 /// A leader says that nothing has changed when a wait ends, so a check asks for this one first, which is sent as 0 ms.
 const SHORTEST_WAIT: Duration = Duration::from_micros(500);
@@ -92,7 +92,7 @@ async fn has_other_databases(client: &Client) -> Result<bool, Error> {
     Ok(!answers
         .iter()
         .flatten()
-        .all(|answer| matches!(answer, Answer::Sizes { sizes, .. } if sizes.len() <= 1)))
+        .all(|answer| matches!(answer, QueryResult::Sizes { sizes, .. } if sizes.len() <= 1)))
 }
 
 /// The marks of one attempt.
@@ -141,7 +141,7 @@ impl Marks {
     async fn mark_all(&self) -> Result<Vec<(PartitionRef, Position)>, Error> {
         let mark = |partition| async move {
             match self.ask(partition, None, LONGEST_WAIT).await {
-                Ok(Answer::Changes { position, .. }) => Ok((partition, Some(position))),
+                Ok(QueryResult::Changes { position, .. }) => Ok((partition, Some(position))),
                 Ok(_) => Err(unexpected()),
                 Err(Error::Split) => Ok((partition, None)),
                 Err(error) => Err(error),
@@ -165,11 +165,11 @@ impl Marks {
     async fn later_positions(&self) -> Result<Vec<(PartitionRef, Position)>, ScanError> {
         let check = |(partition, after)| async move {
             match self.ask(partition, Some(after), SHORTEST_WAIT).await {
-                Ok(Answer::Changes { position, changes: Some(changes) }) => match changes.first() {
+                Ok(QueryResult::Changes { position, changes: Some(changes) }) => match changes.first() {
                     None => Ok((partition, position)),
                     Some(_) => Err(ScanError::KeptChanging),
                 },
-                Ok(Answer::Changes { changes: None, .. }) | Err(Error::Split | Error::Dissolved) => {
+                Ok(QueryResult::Changes { changes: None, .. }) | Err(Error::Split | Error::Dissolved) => {
                     Err(ScanError::Unconfirmed)
                 }
                 Ok(_) => Err(unexpected().into()),
@@ -186,14 +186,14 @@ impl Marks {
         partition: PartitionRef,
         after: Option<Position>,
         first_wait: Duration,
-    ) -> Result<Answer, Error> {
+    ) -> Result<QueryResult, Error> {
         let watch = Watch::Prefix { prefix: self.prefix.clone(), after };
         let mut call = Wait::at(&self.client, partition, watch);
         let mut waits = Backoff::new(first_wait, LONGEST_WAIT);
         loop {
             match (call.run_slice(waits.advance()).await?, after) {
                 (CallOutcome::Unchanged, Some(position)) if planted(Mutation::UnchangedIsClean) => {
-                    return Ok(Answer::Changes { position, changes: Some(Vec::new()) });
+                    return Ok(QueryResult::Changes { position, changes: Some(Vec::new()) });
                 }
                 (CallOutcome::Unchanged, _) => {}
                 (outcome, _) => return outcome.answer(),

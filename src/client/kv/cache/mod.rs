@@ -23,7 +23,7 @@ use roundtable_net::Rpc;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_state_machine::Entry;
 use roundtable_state_machine::{
-    Answer, CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query,
+    CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query, QueryResult,
 };
 use roundtable_wire::{Consistency, Request, Response};
 
@@ -88,12 +88,12 @@ impl ReadCache {
         &mut self,
         key: &Key,
         read: Option<u64>,
-        answer: Answer,
+        answer: QueryResult,
         asked: Timestamp,
     ) -> Result<Option<Entry>, Error> {
         let (entry, grant) = match answer {
-            Answer::Entry(entry) => (entry, None),
-            Answer::Granted(grant) => (grant.entry.clone(), Some(grant)),
+            QueryResult::Entry(entry) => (entry, None),
+            QueryResult::Granted(grant) => (grant.entry.clone(), Some(grant)),
             _ => return Err(unexpected()),
         };
         self.keys.note_read(key, entry.as_ref());
@@ -265,7 +265,7 @@ fn renew_while_read(client: Arc<ClientState>, cache: SharedCache, node: NodeId) 
             let via = if rpc.is_linked(node) { None } else { rpc.linked().pop() };
             let request = Request::RenewCache { node, renewal, forwarded: false };
             let answer = rpc.call(via.unwrap_or(node), request, RENEWAL_TIMEOUT).await;
-            let Ok(Response::Answer { answer: Answer::CacheRenewed(renewed), .. }) = answer else {
+            let Ok(Response::Answer { answer: QueryResult::CacheRenewed(renewed), .. }) = answer else {
                 return lock(&cache).leases.give_up(node);
             };
             lock(&cache).note_renewed(node, &renewed, client.now());

@@ -23,12 +23,11 @@ pub use take::Take;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::routing::call::unexpected;
 use crate::transactions::Attempt;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned, Span};
 use roundtable_state_machine::logged::{Change, Kind};
 use roundtable_state_machine::{
-    Answer, Edited, Edits, Key, Operation, Part, Query, Reply, Transacted, joined, strings,
+    Edited, Edits, Key, Operation, Part, Query, QueryResult, Reply, Transacted, joined, strings,
 };
 
 impl Client {
@@ -186,7 +185,7 @@ impl KeyHandle {
     /// The key's entry, without the elements of a large collection.
     async fn entry(&self) -> Result<Option<AnyEntry>, KeyError> {
         match self.client.internal().read(Query::GetIn { key: self.key.clone() }).await {
-            Ok(Answer::Entry(entry)) => match entry.map(AnyEntry::from) {
+            Ok(QueryResult::Entry(entry)) => match entry.map(AnyEntry::from) {
                 Some(entry) if entry.kind != self.kind => Err(self.failed(KeyErrorKind::WrongKind)),
                 entry => Ok(entry),
             },

@@ -10,7 +10,7 @@ use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
 use roundtable_net::future::try_join_all;
-use roundtable_state_machine::{Answer, Database, Entry, Key, Query};
+use roundtable_state_machine::{Database, Entry, Key, Query, QueryResult};
 
 /// Reads that are in flight at the same time.
 const CONCURRENT_READS: usize = 64;
@@ -71,7 +71,7 @@ impl Reader {
         let client = &self.client;
         let in_use = |partition| async move {
             let sizes = match client.internal().read_at(partition, Query::Sizes).await {
-                Ok(Answer::Sizes { sizes, .. }) => Some(sizes),
+                Ok(QueryResult::Sizes { sizes, .. }) => Some(sizes),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Split) => None,
                 Err(error) => return Err(error),
@@ -99,7 +99,7 @@ impl Reader {
         let client = &self.client;
         let read = |key: Key| async move {
             match client.internal().read(Query::GetIn { key: key.clone() }).await? {
-                Answer::Entry(entry) => Ok(entry.map(|entry| (key, entry))),
+                QueryResult::Entry(entry) => Ok(entry.map(|entry| (key, entry))),
                 _ => Err(unexpected()),
             }
         };
@@ -113,7 +113,7 @@ impl Reader {
         let query =
             Query::Names { database, prefix: self.prefix.clone(), after: page.after.clone(), listing };
         match self.client.internal().read_at(partition, query).await {
-            Ok(Answer::Names { names, listing }) => {
+            Ok(QueryResult::Names { names, listing }) => {
                 let last = listing.and(names.last());
                 self.pages.extend(last.map(|last| Names {
                     database,
@@ -127,7 +127,9 @@ impl Reader {
                     .collect::<Vec<_>>()
                     .into_iter();
             }
-            Ok(Answer::NoListing) if listing.is_some() => self.pages.push(Names { listing: None, ..page }),
+            Ok(QueryResult::NoListing) if listing.is_some() => {
+                self.pages.push(Names { listing: None, ..page })
+            }
             Ok(_) => return Err(unexpected()),
             Err(Error::Split) => {
                 let half =

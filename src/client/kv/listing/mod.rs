@@ -33,7 +33,7 @@ use crate::routing::map::{self, PartitionRef};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
+use roundtable_state_machine::{Entry, MAX_SCAN_BYTES, PageSize, Query, QueryResult};
 use roundtable_wire::overload::{BatchLimits, BatchWindow};
 
 /// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
@@ -209,7 +209,7 @@ impl Lister {
         let after = rest.after.clone();
         let with_values = self.with_values;
         let query = Query::List { prefix, after, size, with_values };
-        let Answer::Listed { entries, next } = client.internal().read_at(partition, query).await? else {
+        let QueryResult::Listed { entries, next } = client.internal().read_at(partition, query).await? else {
             return Err(unexpected());
         };
         // A page that makes no progress would be requested forever.
@@ -242,8 +242,9 @@ impl InternalClient<'_> {
         after: &[u8],
         limit: u32,
     ) -> Result<map::Page<Entry>, Error> {
-        let read =
-            |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
+        let read = |answer| {
+            if let QueryResult::Page { entries, more } = answer { Some((entries, more)) } else { None }
+        };
         let client = self.of_all_kinds();
         let mut after = after.to_vec();
         loop {

@@ -22,7 +22,6 @@ use super::listing::ListOptions;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
-use roundtable_net::Rpc;
 use roundtable_state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::strings;

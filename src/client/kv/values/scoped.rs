@@ -9,7 +9,6 @@ use super::{Values, failed, string_entry};
 use crate::handle::KeyError;
 use crate::locks::Held;
 use crate::transactions::{Attempt, TransactionError};
-use roundtable_net::Rpc;
 
 impl Held {
     /// [`Client::json`](crate::Client::json) under the lock.

@@ -4,7 +4,7 @@ use super::wait::WaitState;
 use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::NodeId;
-use roundtable_state_machine::{Answer, Entry, Operation, Query, Reply};
+use roundtable_state_machine::{Entry, Operation, Query, QueryResult, Reply};
 
 /// The operation that a call runs.
 pub(crate) enum Action {
@@ -111,7 +111,7 @@ pub(crate) enum CallOutcome {
     /// The result of a write.
     Reply(Reply),
     /// The result of a read, or the change that a wait was for.
-    Answer(Answer),
+    Answer(QueryResult),
     /// The node that has begun an export, and the export's number there.
     Exported { node: NodeId, export: u64 },
     /// A wait has ended without a change.
@@ -119,7 +119,7 @@ pub(crate) enum CallOutcome {
 }
 
 impl CallOutcome {
-    pub(crate) fn answer(self) -> Result<Answer, Error> {
+    pub(crate) fn answer(self) -> Result<QueryResult, Error> {
         match self {
             Self::Answer(answer) => Ok(answer),
             _ => Err(unexpected()),
@@ -135,7 +135,7 @@ impl CallOutcome {
 
     pub(crate) fn entry(self) -> Result<Option<Entry>, Error> {
         match self {
-            Self::Answer(Answer::Entry(entry)) => Ok(entry),
+            Self::Answer(QueryResult::Entry(entry)) => Ok(entry),
             Self::Unchanged => Ok(None),
             _ => Err(unexpected()),
         }

@@ -409,7 +409,7 @@ impl InternalClient<'_> {
         self,
         partition: PartitionRef,
         watch: roundtable_state_machine::Watch,
-    ) -> Result<Option<roundtable_state_machine::Answer>, Error> {
+    ) -> Result<Option<roundtable_state_machine::QueryResult>, Error> {
         Ok(Wait::at(self.client, partition, watch).run().await?.answer().ok())
     }
 }

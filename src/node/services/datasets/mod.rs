@@ -5,8 +5,8 @@
 //! lost blocks.
 
 mod audit;
+mod forwarder;
 mod given_up;
-mod onward;
 mod repair;
 mod scrub;
 mod service;

@@ -12,8 +12,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::forwarder::ChainForwarder;
 use super::given_up::GivenUp;
-use super::onward::Onward;
 use roundtable_client::datasets::{BLOCK_LIMIT, LAGGARD_GRACE};
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
@@ -42,7 +42,7 @@ pub(crate) struct Blocks {
     requests: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     tasks: TaskTracker,
-    pub(super) onward: Onward,
+    pub(super) onward: ChainForwarder,
     shared: Mutex<Shared>,
     started: Instant,
     /// Wakes the task of repair.
@@ -94,7 +94,7 @@ impl Blocks {
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             bytes: Arc::new(Semaphore::new(MAX_REQUEST_BYTES)),
             tasks: TaskTracker::new(),
-            onward: Onward::new(),
+            onward: ChainForwarder::new(),
             shared: Mutex::new(shared),
             started: Instant::now(),
             changed: Notify::new(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundtable_client::health::Checkup;
+use roundtable_client::health::HealthReport;
 use roundtable_client::health::may_stop::{MayStop, Obstacle, blocks_text, one_or_two};
 use roundtable_client::health::problems::ProblemKind;
 use roundtable_client::health::rivals::objection;
@@ -12,7 +12,7 @@ use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 
 /// A level (`good`, `care` or `bad`), and a sentence. `silent` are the voters that have not answered.
-pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
+pub(super) fn headline(checkup: &HealthReport, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
     let (level, sentence) = of_outage(checkup, silent).unwrap_or_else(|| of_verdict(checkup, silent));
     let is_grave = |kind| {
         matches!(
@@ -44,7 +44,7 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
 }
 
 /// The sentence if requests fail or hang, although gossip may not have declared any member dead.
-fn of_outage(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> Option<(&'static str, String)> {
+fn of_outage(checkup: &HealthReport, silent: &BTreeSet<NodeId>) -> Option<(&'static str, String)> {
     let keys = |count: usize| if count < checkup.view.partitions as usize { "Some keys" } else { "Keys" };
     let (count, why) = match (checkup.health().node, checkup.partitions_down()) {
         (MayStop::Needed(Obstacle::NoQuorum(count)), _) => (count, checkup.quorum_loss().advice()),
@@ -62,7 +62,7 @@ fn of_outage(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> Option<(&'static s
 }
 
 /// The sentence if partitions refuse new keys, because a node with a replica has reached its memory limit.
-fn of_memory(checkup: &Checkup) -> Option<String> {
+fn of_memory(checkup: &HealthReport) -> Option<String> {
     let full = || checkup.statuses.iter().filter(|status| status.memory.full);
     let held: BTreeSet<_> =
         full().flat_map(|status| &status.replicas).map(|replica| replica.partition).collect();
@@ -75,7 +75,7 @@ fn of_memory(checkup: &Checkup) -> Option<String> {
 }
 
 /// The sentence that says whether a node may stop.
-fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
+fn of_verdict(checkup: &HealthReport, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
     let health = checkup.health();
     let of_silent = |verbs| (!silent.is_empty()).then(|| said_of(silent, verbs));
     match health.node.clone() {

@@ -17,11 +17,11 @@ use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 
-use super::connections::Lasting;
+use super::connections::StreamPermit;
 use super::response::{Answer, Problem, event, json_answer, whole};
 use super::{HttpState, locks};
 use history::History;
-use roundtable_client::health::{Purpose, RepeatedCheckup};
+use roundtable_client::health::{HealthScope, RepeatedCheckup};
 use roundtable_client::report::json::{summary_json, with_bytes};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::{learn_from, named_view};
@@ -79,7 +79,7 @@ impl Feed {
     /// Looks at the swarm until the future is dropped.
     pub(super) async fn run(self) {
         let mut history = History::default();
-        let mut checkups = RepeatedCheckup::new(Purpose::Page);
+        let mut checkups = RepeatedCheckup::new(HealthScope::Page);
         let mut last_view = None;
         loop {
             let pause = if self.latest.receiver_count() > 0 {
@@ -157,7 +157,7 @@ impl Feed {
     }
 
     /// A snapshot each second, as server-sent events.
-    pub(super) fn follow(&self, site: &HttpState, lasting: Lasting) -> Answer {
+    pub(super) fn follow(&self, site: &HttpState, lasting: StreamPermit) -> Answer {
         let mut latest = self.subscribe();
         // What is known already comes at once.
         latest.mark_changed();
@@ -194,9 +194,9 @@ async fn view(client: &Client, last: Option<&SwarmView>) -> Result<SwarmView, Er
 }
 
 /// The responses of all members that answer.
-async fn from_each<A>(client: &Client, view: &SwarmView, request: A) -> VecMap<NodeId, A::Answer>
+async fn from_each<A>(client: &Client, view: &SwarmView, request: A) -> VecMap<NodeId, A::Output>
 where
-    A: Listed<Answer: Send> + Clone + Send + Sync,
+    A: Listed<Output: Send> + Clone + Send + Sync,
 {
     let there = view.members.iter().filter(|member| member.state.is_present());
     let ask = |node, request| async move { Some((node, client.internal().ask(node, request).await.ok()?)) };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::headline::headline;
 use super::history::{Event, History, Point};
-use roundtable_client::health::Checkup;
+use roundtable_client::health::HealthReport;
 use roundtable_client::health::peers::MemberHealth;
 use roundtable_client::layout::Layout;
 use roundtable_client::report::json::ids;
@@ -100,13 +100,13 @@ struct JobJson {
 
 /// Combines a node's view with what all members tell of themselves.
 pub(super) fn snapshot(
-    checkup: &Checkup,
+    checkup: &HealthReport,
     metrics: &[NodeMetrics],
     contents: &Contents,
     history: &mut History,
     now_ms: u64,
 ) -> Value {
-    let Checkup { view, layout, .. } = checkup;
+    let HealthReport { view, layout, .. } = checkup;
     let statuses: Vec<NodeStatus> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
     let groups = groups(view, &statuses);
     let leaders = groups.iter().filter_map(|(partition, group)| Some((*partition, group.leader?)));
@@ -178,7 +178,7 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, Part
 }
 
 fn members<'a>(
-    checkup: &Checkup,
+    checkup: &HealthReport,
     metrics: &'a [NodeMetrics],
     contents: &Contents,
     groups: &VecMap<PartitionId, PartitionState>,
@@ -280,7 +280,7 @@ mod tests {
 
     fn look((view, metrics): &(SwarmView, Vec<NodeMetrics>)) -> Value {
         let statuses = metrics.iter().map(|metrics| metrics.status.clone()).collect();
-        let checkup = Checkup::of(view.clone(), statuses, Layout::default(), Differences::default());
+        let checkup = HealthReport::of(view.clone(), statuses, Layout::default(), Differences::default());
         snapshot(&checkup, metrics, &Contents::default(), &mut History::default(), 1_000)
     }
 

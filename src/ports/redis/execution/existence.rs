@@ -7,7 +7,7 @@ use super::store::PipelineStore;
 use crate::redis::plan::{CommandOutput, OnHead, RedisTransaction, Update};
 use crate::redis::reply::Reply;
 use roundtable_client::Error;
-use roundtable_state_machine::{Answer, Edits, Key, Query, Stamp};
+use roundtable_state_machine::{Edits, Key, Query, QueryResult, Stamp};
 
 /// How often the stamps of several keys may differ from those before, until the keys are read in a transaction.
 const MAX_CHANGES: usize = 2;
@@ -38,7 +38,9 @@ impl PipelineStore<'_> {
     /// The reply of a command that doesn't need the key's value. `None`: the key must be read.
     pub(super) async fn reply_from_head(&self, key: &Key, reply: &OnHead) -> Result<Option<Reply>, Error> {
         match self.client()?.internal().read(Query::Head { key: key.clone() }).await {
-            Ok(Answer::Head(head)) if head.is_none_or(|head| head.ttl_ms != Some(0)) => Ok(Some(reply(head))),
+            Ok(QueryResult::Head(head)) if head.is_none_or(|head| head.ttl_ms != Some(0)) => {
+                Ok(Some(reply(head)))
+            }
             Ok(_) | Err(Error::Unfinished) => Ok(None),
             Err(error) => Err(error),
         }

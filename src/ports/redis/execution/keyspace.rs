@@ -22,7 +22,7 @@ use roundtable_core::id::PartitionId;
 use roundtable_net::future::{join_all, try_join_all};
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::{
-    Answer, Database, DatabaseSize, KeyBytes, MAX_KEY_BYTES, MAX_SCAN_ENTRIES, Operation, Query,
+    Database, DatabaseSize, KeyBytes, MAX_KEY_BYTES, MAX_SCAN_ENTRIES, Operation, Query, QueryResult,
 };
 
 /// Partitions that one command asks at the same time.
@@ -107,7 +107,7 @@ impl PipelineStore<'_> {
         let mut end = None;
         for answer in partition.in_parts(read).await? {
             match answer {
-                Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
+                QueryResult::Keys { keys, next } if next.is_none_or(|next| next > from) => {
                     all.extend(keys.into_iter().map(KeyBytes::into_vec));
                     end = end.into_iter().chain(next).min();
                 }
@@ -179,11 +179,11 @@ impl PipelineStore<'_> {
         loop {
             let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
             let names: Vec<_> = match self.client()?.internal().read_at(partition, query).await {
-                Ok(Answer::Names { names, listing: next }) => {
+                Ok(QueryResult::Names { names, listing: next }) => {
                     listing = next;
                     names.into_iter().map(KeyBytes::into_vec).collect()
                 }
-                Ok(Answer::NoListing) => {
+                Ok(QueryResult::NoListing) => {
                     self.give_back(take(&mut found).iter().map(bytes).sum());
                     after = Vec::new();
                     listing = None;
@@ -209,7 +209,7 @@ impl PipelineStore<'_> {
     /// The sizes of a partition's databases.
     async fn sizes_of(&self, partition: PartitionRef) -> Result<Vec<DatabaseSize>, Error> {
         match self.client()?.internal().read_at(partition, Query::Sizes).await? {
-            Answer::Sizes { sizes, .. } => Ok(sizes),
+            QueryResult::Sizes { sizes, .. } => Ok(sizes),
             _ => Err(unexpected()),
         }
     }

@@ -19,10 +19,10 @@ use roundtable_net::future::Yielder;
 use roundtable_state_machine::collection::AnyEntry;
 use roundtable_state_machine::logged::Change;
 use roundtable_state_machine::{
-    Abort, Answer, BYTES_PER_KEY, Condition, Database, Entry, Key, MAX_TRANSACTION_KEYS, Operation, Part,
-    Query, Transacted,
+    Abort, BYTES_PER_KEY, Condition, Database, Entry, Key, MAX_TRANSACTION_KEYS, Operation, Part, Query,
+    QueryResult, Transacted,
 };
-use roundtable_wire::MAX_GLANCED;
+use roundtable_wire::MAX_BATCH_READS;
 
 /// Keys that one command reads or changes at the same time.
 pub(super) const PARALLEL_KEYS: usize = 64;
@@ -104,7 +104,7 @@ impl<'a> PipelineStore<'a> {
         for keys in keys.chunks(MAX_TRANSACTION_KEYS) {
             // Values are charged to the budget only when they arrive, so reserve memory for a large batch first.
             let room = self.shared.budget.share();
-            let answers = if keys.len() <= MAX_GLANCED || room.try_resize(keys.len() * BYTES_PER_KEY) {
+            let answers = if keys.len() <= MAX_BATCH_READS || room.try_resize(keys.len() * BYTES_PER_KEY) {
                 let _under_way = self.reads.begin(&self.shared.reads).await;
                 self.client()?.internal().read_batch(&Vec::from_iter(keys), true).await
             } else {
@@ -114,7 +114,9 @@ impl<'a> PipelineStore<'a> {
             for (key, answer) in keys.iter().cloned().zip(answers) {
                 yielder.after(key.name.len()).await;
                 match answer {
-                    Some(Answer::Entry(entry)) if entry.as_ref().is_none_or(|it| it.ttl_ms != Some(0)) => {
+                    Some(QueryResult::Entry(entry))
+                        if entry.as_ref().is_none_or(|it| it.ttl_ms != Some(0)) =>
+                    {
                         read.insert(key, Slot::read(self.counted(entry)?));
                     }
                     _ => rest.push(key),
@@ -138,13 +140,13 @@ impl<'a> PipelineStore<'a> {
         loop {
             let client = self.client()?;
             let answer = if may_cache {
-                client.internal().get_hot(key).await.map(Answer::Entry)
+                client.internal().get_hot(key).await.map(QueryResult::Entry)
             } else {
                 client.internal().read(Query::GetIn { key: key.clone() }).await
             };
             let version = match answer {
-                Ok(Answer::Entry(Some(due))) if due.ttl_ms == Some(0) => due.version,
-                Ok(Answer::Entry(entry)) => return self.counted(entry),
+                Ok(QueryResult::Entry(Some(due))) if due.ttl_ms == Some(0) => due.version,
+                Ok(QueryResult::Entry(entry)) => return self.counted(entry),
                 other => return other.and(Err(unexpected())),
             };
             // Its time is over, but no command has removed it yet. This one does, so that no later read finds it.

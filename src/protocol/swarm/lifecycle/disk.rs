@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use crate::{NodeEvent, Output};
 use roundtable_core::id::PartitionId;
 use roundtable_core::time::Timestamp;
-use roundtable_replication::Driver;
+use roundtable_replication::MultiRaft;
 use roundtable_wire::Refusal;
 
 /// For how long clients are told to try again when the disks of other replicas accept no writes: those may only have
@@ -42,7 +42,7 @@ impl DiskState {
         self.stalled && !self.full
     }
 
-    fn set(&mut self, full: bool, stalled: bool, driver: &mut Driver, outputs: &mut VecDeque<Output>) {
+    fn set(&mut self, full: bool, stalled: bool, driver: &mut MultiRaft, outputs: &mut VecDeque<Output>) {
         let hung = self.hangs();
         self.full = full;
         self.stalled = stalled;
@@ -54,7 +54,7 @@ impl DiskState {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// The disk is full, or has free space again.
     pub(crate) fn set_full(&mut self, full: bool) {
         self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);

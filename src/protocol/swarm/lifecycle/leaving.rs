@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use crate::swarm::placement::room::is_stranded;
 use crate::{NodeEvent, Output};
 use roundtable_core::mutation::{Mutation, planted};
@@ -134,7 +134,7 @@ pub struct Leaving {
     pub awaits_pools: bool,
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Starts to hand over everything. If the node is leaving already, this can only change what it does with
     /// last copies.
     pub(crate) fn leave(&mut self, last_copies: LastCopies, now: Timestamp) {

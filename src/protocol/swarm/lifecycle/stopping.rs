@@ -12,10 +12,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::swarm::membership::metadata::MemberFacts;
+use crate::swarm::membership::metadata::KnownMetadata;
 use crate::swarm::membership::peers::Peers;
 use crate::swarm::placement::STEP_INTERVAL;
-use crate::swarm::{JoinedSwarm, KnownHosts, KnownMembers};
+use crate::swarm::{JoinedMember, KnownHosts, KnownMembers};
 use crate::{NodeEvent, Output};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
@@ -132,19 +132,19 @@ impl Stops {
         group: &GroupStatus,
         members: &KnownMembers,
         hosts: &KnownHosts,
-        facts: &MemberFacts,
+        metadata: &KnownMetadata,
     ) -> Vec<NodeId> {
         let may_return = |replica: &&ReplicaProgress| {
             let has_gone = members.all().any(|member| {
                 member.node == replica.node
                     && (member.state == MemberState::Left || member.draining || member.weight == 0)
             });
-            hosts.is_durable(replica.node, facts)
+            hosts.is_durable(replica.node, metadata)
                 && !replica.lost
                 && !has_gone
                 && !members.is_given_up(replica.node)
         };
-        let is_alone = group.voters == [self.me] && facts.own().level.has_sole_voters();
+        let is_alone = group.voters == [self.me] && metadata.own().level.has_sole_voters();
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
     }
 
@@ -177,7 +177,7 @@ impl Stops {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Hands over leaderships, because this node is about to stop.
     pub(crate) fn hand_over(&mut self, now: Timestamp) {
         self.stops.pursue(&self.peers, &mut self.outputs, now);
@@ -202,7 +202,8 @@ impl JoinedSwarm {
     fn may_go_on(&self, staying: NodeId, stopping: NodeId) -> bool {
         self.level().has_sole_voters()
             && self.members.get(staying).is_some_and(|member| !member.draining)
-            && (self.hosts.is_durable(staying, &self.facts) || !self.hosts.is_durable(stopping, &self.facts))
+            && (self.hosts.is_durable(staying, &self.metadata)
+                || !self.hosts.is_durable(stopping, &self.metadata))
     }
 
     /// See [`Stops::has_handed_over`].
@@ -214,7 +215,7 @@ impl JoinedSwarm {
         let groups: Vec<GroupStatus> = self.groups().filter(|group| group.voters.len() <= 2).collect();
         let mut awaited = groups
             .iter()
-            .flat_map(|group| self.stops.awaited_learners(group, &self.members, &self.hosts, &self.facts));
+            .flat_map(|group| self.stops.awaited_learners(group, &self.members, &self.hosts, &self.metadata));
         let partner = awaited.find(|node| !self.peers.is_linked(*node));
         if self.stops.follow(&groups, partner, &self.peers, &mut self.outputs) {
             self.placement.mark_stale();

@@ -14,22 +14,22 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use crate::Output;
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_ring::Host;
-use roundtable_wire::{Description, Facts, Message, NodeName};
+use roundtable_wire::{Description, MemberMetadata, Message, NodeName};
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// The level of the swarm, as it is on this node's disk.
     pub fn level(&self) -> Level {
-        self.facts.own().level
+        self.metadata.own().level
     }
 
     /// Starts to save a level, if it is higher and this binary knows it.
     pub(crate) fn finish(&mut self, level: Level) {
-        if self.level() < level && level <= self.facts.binary() {
+        if self.level() < level && level <= self.metadata.binary() {
             self.outputs.push_back(Output::SaveLevel(level));
         }
     }
@@ -37,7 +37,7 @@ impl JoinedSwarm {
     /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
     /// keeps its format, and a binary that is too old for a link can take this node's place again.
     pub(crate) fn raise_to_floor(&mut self, now: Timestamp) {
-        if self.level() >= Level::FLOOR || !self.facts.keeps_floor() {
+        if self.level() >= Level::FLOOR || !self.metadata.keeps_floor() {
             return;
         }
         let mut members = BTreeSet::new();
@@ -60,59 +60,59 @@ impl JoinedSwarm {
 
     /// The level is on the disk.
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
-        if self.facts.raise_level(level) {
+        if self.metadata.raise_level(level) {
             self.members.gossip_mut().set_level(level, now);
             self.placement.mark_stale();
-            self.repeat_facts();
+            self.repeat_metadata();
             self.placement.reconcile_soon(now);
         }
     }
 
     /// A member has told its facts.
-    pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
-        self.finish(facts.level);
-        self.hear_growth(facts.growth, now);
-        let would_win = |known: &&Host| known.start >= facts.host.start && **known != facts.host;
+    pub(crate) fn hear_metadata(&mut self, from: NodeId, metadata: MemberMetadata, now: Timestamp) {
+        self.finish(metadata.level);
+        self.hear_growth(metadata.growth, now);
+        let would_win = |known: &&Host| known.start >= metadata.host.start && **known != metadata.host;
         if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
             self.ask_to_refute(from, known.clone());
         }
-        self.note_host(from, facts.host.clone(), facts.name.clone());
+        self.note_host(from, metadata.host.clone(), metadata.name.clone());
         if self.peers.is_stopping(from) {
             self.hear_stop(from);
         }
-        if self.facts.hear(from, facts) {
+        if self.metadata.hear(from, metadata) {
             self.placement.reconcile_soon(now + crate::swarm::STEP_INTERVAL);
         }
     }
 
     /// Tells all linked members this node's facts.
-    pub(crate) fn repeat_facts(&mut self) {
+    pub(crate) fn repeat_metadata(&mut self) {
         for node in self.peers.linked().collect::<Vec<_>>() {
-            self.tell_facts(node);
+            self.tell_metadata(node);
         }
     }
 
     /// Notes this node's Redis port, and returns those of the linked members.
     pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
-        if self.facts.set_redis(own) {
-            self.repeat_facts();
+        if self.metadata.set_redis(own) {
+            self.repeat_metadata();
         }
-        self.peers.linked().filter_map(|node| Some((node, self.facts.redis_of(node)?))).collect()
+        self.peers.linked().filter_map(|node| Some((node, self.metadata.redis_of(node)?))).collect()
     }
 
-    pub(crate) fn tell_facts(&mut self, to: NodeId) {
+    pub(crate) fn tell_metadata(&mut self, to: NodeId) {
         if !self.members.is_listening() {
             self.tell_policy(to);
             let profile = self.profiles.about(self.id, [self.me]);
             self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
-            let message = Message::Facts { swarm: self.id, facts: self.facts.own().clone() };
+            let message = Message::Metadata { swarm: self.id, metadata: self.metadata.own().clone() };
             self.outputs.push_back(Output::Send { to, message });
         }
     }
 
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
-        let own = self.facts.own().name.iter().map(|name| (&self.me, name));
+        let own = self.metadata.own().name.iter().map(|name| (&self.me, name));
         let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
         known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
     }
@@ -122,12 +122,12 @@ impl JoinedSwarm {
             |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
         Description {
-            program: self.facts.binary(),
-            facts: self.facts.own().clone(),
+            program: self.metadata.binary(),
+            metadata: self.metadata.own().clone(),
             partitions,
             hosts: self
                 .hosts
-                .current(&self.facts, &self.links, &self.members, &self.peers)
+                .current(&self.metadata, &self.links, &self.members, &self.peers)
                 .into_iter()
                 .collect(),
             disk_hangs: self.disk_hangs(),

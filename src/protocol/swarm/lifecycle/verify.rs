@@ -19,7 +19,7 @@ use crate::Output;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_replication::{Driver, Role};
+use roundtable_replication::{MultiRaft, Role};
 use roundtable_wire::{Message, ReplicaDigests, Verification, VerifyStep};
 
 /// The first round comes soon after a start, because most differences come from a disk.
@@ -75,7 +75,7 @@ impl Verifier {
     }
 
     /// Begins a round, in place of one that is under way.
-    pub(crate) fn begin_round(&mut self, driver: &Driver, now: Timestamp) {
+    pub(crate) fn begin_round(&mut self, driver: &MultiRaft, now: Timestamp) {
         self.next_round = now + ROUND_INTERVAL;
         self.silent.clear();
         self.waiting = driver.replicas().collect();
@@ -92,7 +92,7 @@ impl Verifier {
         self.current.is_some() || !self.waiting.is_empty()
     }
 
-    pub(crate) fn next_due(&self, driver: &Driver) -> Timestamp {
+    pub(crate) fn next_due(&self, driver: &MultiRaft) -> Timestamp {
         let slice = if driver.has_digest_work() { self.next_slice } else { Timestamp::NEVER };
         self.current.as_ref().map_or(slice, |current| current.until.min(slice))
     }
@@ -102,7 +102,7 @@ impl Verifier {
         from: NodeId,
         partition: PartitionId,
         step: VerifyStep,
-        driver: &mut Driver,
+        driver: &mut MultiRaft,
     ) {
         let is_leader = driver.leader(partition) == Some(from);
         let current =
@@ -151,7 +151,7 @@ impl Verifier {
     }
 
     /// Does what is due, and adds the messages for other nodes to `outputs`.
-    pub(crate) fn poll(&mut self, driver: &mut Driver, outputs: &mut VecDeque<Output>, now: Timestamp) {
+    pub(crate) fn poll(&mut self, driver: &mut MultiRaft, outputs: &mut VecDeque<Output>, now: Timestamp) {
         if driver.has_digest_work() && self.next_slice <= now {
             self.next_slice = now + SLICE_INTERVAL;
             if let Some((partition, index, digest)) = driver.work_on_digests()
@@ -184,7 +184,7 @@ impl Verifier {
         }
     }
 
-    fn ask(&mut self, partition: PartitionId, driver: &Driver, now: Timestamp) {
+    fn ask(&mut self, partition: PartitionId, driver: &MultiRaft, now: Timestamp) {
         let Some(group) = driver.group(partition).filter(|it| it.role == Role::Leader && it.has_quorum)
         else {
             return;
@@ -221,7 +221,7 @@ impl Verifier {
     }
 }
 
-impl crate::swarm::JoinedSwarm {
+impl crate::swarm::JoinedMember {
     pub(crate) fn verify(&mut self, now: Timestamp) {
         self.verifier.begin_round(&self.driver, now);
     }

@@ -9,10 +9,10 @@
 
 use std::collections::BTreeSet;
 
-use super::metadata::MemberFacts;
+use super::metadata::KnownMetadata;
 use super::peers::Peers;
 use crate::Output;
-use crate::swarm::{JoinedSwarm, KnownMembers, MemberNotes, NeededLinks, Profiles};
+use crate::swarm::{JoinedMember, KnownMembers, MemberNotes, NeededLinks, Profiles};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
@@ -60,10 +60,10 @@ impl KnownHosts {
     pub(crate) fn get<'a>(
         &'a self,
         node: NodeId,
-        facts: &'a MemberFacts,
+        metadata: &'a KnownMetadata,
     ) -> Option<(&'a Host, Option<&'a NodeName>)> {
         if node == self.me {
-            return Some((&facts.own().host, facts.own().name.as_ref()));
+            return Some((&metadata.own().host, metadata.own().name.as_ref()));
         }
         Some((self.of.get(&node)?, self.names.get(&node)))
     }
@@ -86,19 +86,19 @@ impl KnownHosts {
         true
     }
 
-    pub(crate) fn is_durable(&self, node: NodeId, facts: &MemberFacts) -> bool {
-        self.get(node, facts).is_some_and(|(host, _)| host.durable)
+    pub(crate) fn is_durable(&self, node: NodeId, metadata: &KnownMetadata) -> bool {
+        self.get(node, metadata).is_some_and(|(host, _)| host.durable)
     }
 
     /// The messages with the profiles and hosts of these members.
     pub(crate) fn about(
         &self,
         nodes: impl Iterator<Item = NodeId>,
-        facts: &MemberFacts,
+        metadata: &KnownMetadata,
         members: &KnownMembers,
         profiles: &Profiles,
     ) -> Vec<Message> {
-        let known = |node| self.get(node, facts).map(|(host, name)| (node, host.clone(), name.cloned()));
+        let known = |node| self.get(node, metadata).map(|(host, name)| (node, host.clone(), name.cloned()));
         let nodes = nodes.filter(|node| *node != self.me || !members.is_listening());
         let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
         let mut messages = profiles.about(self.swarm, hosts.iter().map(|(node, ..)| *node));
@@ -107,20 +107,20 @@ impl KnownHosts {
     }
 
     /// The hosts as the members have told them, this node's included.
-    pub(crate) fn told(&self, facts: &MemberFacts) -> Hosts {
+    pub(crate) fn told(&self, metadata: &KnownMetadata) -> Hosts {
         let others = self.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
-        others.chain([(self.me, facts.own().host.clone())]).collect()
+        others.chain([(self.me, metadata.own().host.clone())]).collect()
     }
 
     /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
     pub(crate) fn current(
         &self,
-        facts: &MemberFacts,
+        metadata: &KnownMetadata,
         links: &NeededLinks,
         members: &KnownMembers,
         peers: &Peers,
     ) -> Hosts {
-        let mut hosts = self.told(facts);
+        let mut hosts = self.told(metadata);
         let here = hosts
             .iter()
             .filter(|(node, _)| links.is_here(**node, members, peers))
@@ -153,24 +153,24 @@ impl KnownHosts {
     /// The hosts that count for placement; `None` below level 2.
     pub(crate) fn placing(
         &self,
-        facts: &MemberFacts,
+        metadata: &KnownMetadata,
         links: &NeededLinks,
         members: &KnownMembers,
         peers: &Peers,
     ) -> Option<Hosts> {
-        facts
+        metadata
             .own()
             .level
             .spreads_replicas()
-            .then(|| members.of_holders(self.current(facts, links, members, peers)))
+            .then(|| members.of_holders(self.current(metadata, links, members, peers)))
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Continues with what this node knew about the members before it restarted.
     pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts, notes: MemberNotes) {
         if let Some(before) = hosts.remove(&self.me) {
-            self.facts.resume(before);
+            self.metadata.resume(before);
         }
         self.hosts.resume(hosts, notes.names);
         self.members.past = notes.past;
@@ -195,7 +195,7 @@ impl JoinedSwarm {
     pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>, now: Timestamp) {
         for (node, host, name) in hosts {
             if node == self.me {
-                if host != self.facts.own().host {
+                if host != self.metadata.own().host {
                     self.members.gossip_mut().outbid_earlier_run(host.start, now);
                 }
                 continue;
@@ -211,7 +211,7 @@ impl JoinedSwarm {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
                     && !self.peers.is_linked(node)
             };
-            if self.hosts.get(node, &self.facts).is_none_or(is_newer) {
+            if self.hosts.get(node, &self.metadata).is_none_or(is_newer) {
                 self.note_host(node, host, name);
             }
         }
@@ -228,17 +228,17 @@ impl JoinedSwarm {
         let me =
             self.members.get(self.me).filter(|me| me.state.is_present() && !planted(Mutation::RunNotRefuted));
         if let Some(start) = me.map(|me| me.incarnation)
-            && self.facts.set_run(start)
+            && self.metadata.set_run(start)
         {
             self.profiles.set_run(self.me, start);
-            self.repeat_facts();
+            self.repeat_metadata();
         }
     }
 
     pub(crate) fn tell_hosts(&mut self, to: NodeId) {
         let messages = self.hosts.about(
             std::iter::once(self.me).chain(self.hosts.others().keys().copied()),
-            &self.facts,
+            &self.metadata,
             &self.members,
             &self.profiles,
         );

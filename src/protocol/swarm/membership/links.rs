@@ -15,7 +15,7 @@ use rand::seq::IteratorRandom;
 
 use super::peers::Peers;
 use crate::Output;
-use crate::swarm::{JoinedSwarm, KnownMembers};
+use crate::swarm::{JoinedMember, KnownMembers};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::member::MemberState;
@@ -266,7 +266,7 @@ impl NeededLinks {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Whether the swarm is so large that a member keeps links only with the members that it needs.
     pub(crate) fn is_sparse(&self) -> bool {
         self.links.is_sparse()

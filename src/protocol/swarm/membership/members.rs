@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::past::{PastMember, PastMembers};
 use super::peers::Peers;
-use crate::swarm::{JoinedSwarm, RememberedMember};
+use crate::swarm::{JoinedMember, RememberedMember};
 use crate::{MemberChange, NodeEvent};
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
@@ -262,7 +262,7 @@ impl KnownMembers {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Forgets the missing members that neither the ring nor a group of this node has.
     pub(crate) fn forget_replaced(&mut self, now: Timestamp) {
         let mut replaced: Vec<NodeId> =

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::peers::Peers;
-use crate::CoreConfig;
+use crate::ProtocolConfig;
 use crate::swarm::KnownMembers;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
@@ -11,24 +11,29 @@ use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_replication::{Driver, GroupStatus};
+use roundtable_replication::{GroupStatus, MultiRaft};
 use roundtable_ring::{Growth, Host};
-use roundtable_wire::Facts;
+use roundtable_wire::MemberMetadata;
 
 #[derive(Debug)]
-pub(crate) struct MemberFacts {
+pub(crate) struct KnownMetadata {
     me: NodeId,
     /// The level of this binary.
     binary: Level,
     // Invariant: own.level <= binary. Neither the level nor the growth goes back.
-    own: Facts,
-    told: VecMap<NodeId, Facts>,
+    own: MemberMetadata,
+    told: VecMap<NodeId, MemberMetadata>,
 }
 
-impl MemberFacts {
-    pub(crate) fn new(me: NodeId, level: Level, host: Host, config: &CoreConfig) -> Self {
-        let own =
-            Facts { level, name: config.node_name.clone(), redis: None, host, growth: Growth::default() };
+impl KnownMetadata {
+    pub(crate) fn new(me: NodeId, level: Level, host: Host, config: &ProtocolConfig) -> Self {
+        let own = MemberMetadata {
+            level,
+            name: config.node_name.clone(),
+            redis: None,
+            host,
+            growth: Growth::default(),
+        };
         Self { me, binary: config.binary, own, told: VecMap::new() }
     }
 
@@ -46,7 +51,7 @@ impl MemberFacts {
         self.binary > Level::FLOOR
     }
 
-    pub(crate) fn own(&self) -> &Facts {
+    pub(crate) fn own(&self) -> &MemberMetadata {
         &self.own
     }
 
@@ -80,9 +85,9 @@ impl MemberFacts {
     }
 
     /// Returns whether a member's facts are news.
-    pub(crate) fn hear(&mut self, from: NodeId, facts: Facts) -> bool {
-        let is_news = self.told.get(&from) != Some(&facts);
-        self.told.insert(from, facts);
+    pub(crate) fn hear(&mut self, from: NodeId, metadata: MemberMetadata) -> bool {
+        let is_news = self.told.get(&from) != Some(&metadata);
+        self.told.insert(from, metadata);
         is_news
     }
 
@@ -104,7 +109,7 @@ impl MemberFacts {
         if node == self.me {
             self.own.level
         } else {
-            self.told.get(&node).map_or(Level::ONE, |facts| facts.level)
+            self.told.get(&node).map_or(Level::ONE, |metadata| metadata.level)
         }
     }
 
@@ -114,7 +119,7 @@ impl MemberFacts {
         partition: PartitionId,
         group: &GroupStatus,
         peers: &Peers,
-        driver: &mut Driver,
+        driver: &mut MultiRaft,
         now: Timestamp,
     ) -> bool {
         let replicas = || group.voters.iter().chain(&group.learners).copied();

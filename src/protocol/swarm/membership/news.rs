@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::Output;
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
@@ -31,7 +31,7 @@ impl PendingNews {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Passes the news on, unless it just did.
     pub(crate) fn tell_news(&mut self, now: Timestamp) {
         if now < self.news.next_due() {
@@ -43,7 +43,7 @@ impl JoinedSwarm {
         hosts.retain(|node| self.members.stays(*node));
         let leaders = (!leaders.is_empty()).then(|| self.leaders.about(self.id, leaders.into_iter()));
         let hosts = (!hosts.is_empty())
-            .then(|| self.hosts.about(hosts.into_iter(), &self.facts, &self.members, &self.profiles));
+            .then(|| self.hosts.about(hosts.into_iter(), &self.metadata, &self.members, &self.profiles));
         for to in self.members.gossip().listeners() {
             let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
             self.outputs.extend(messages.map(|message| Output::Send { to, message }));
@@ -64,7 +64,7 @@ impl JoinedSwarm {
         let leaders = self.leaders.all().iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
         let staying = self.members.gossip().members().filter(|member| member.state != MemberState::Left);
         let hosts =
-            staying.filter_map(|member| Some((member.node, self.hosts.get(member.node, &self.facts)?)));
+            staying.filter_map(|member| Some((member.node, self.hosts.get(member.node, &self.metadata)?)));
         let hosts = hosts.fold(0, |sum, (node, (host, name))| {
             let sum = add(
                 add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start),

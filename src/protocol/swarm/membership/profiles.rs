@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::Output;
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::member::MemberState;
 use roundtable_core::multiaddr::is_loopback;
@@ -97,7 +97,7 @@ impl Profiles {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub(crate) fn hear_profiles(&mut self, from: NodeId, profiles: Vec<(NodeId, Profile)>, now: Timestamp) {
         for (node, said) in profiles {
             let known = self.profiles.get(node);
@@ -165,7 +165,7 @@ impl JoinedSwarm {
             let node = member.node;
             let is_unheard = member.since_ms.is_none() && is_new(self.me);
             if is_unheard
-                || member.state.is_present() && is_new(node) && self.hosts.get(node, &self.facts).is_none()
+                || member.state.is_present() && is_new(node) && self.hosts.get(node, &self.metadata).is_none()
             {
                 list.is_complete = false;
                 continue;
@@ -179,16 +179,19 @@ impl JoinedSwarm {
                 MemberState::Dead => Presence::Dead,
                 MemberState::Alive | MemberState::Suspect => Presence::Alive,
             };
-            let machine = self.hosts.get(node, &self.facts).and_then(|(host, _)| host.machine.as_ref());
+            let machine = self.hosts.get(node, &self.metadata).and_then(|(host, _)| host.machine.as_ref());
             if machine
-                .zip(self.facts.own().host.machine.as_ref())
+                .zip(self.metadata.own().host.machine.as_ref())
                 .is_some_and(|(theirs, ours)| theirs != ours)
             {
                 // Such an address would lead to this machine instead.
                 member.addresses.retain(|address| !is_loopback(address));
             }
-            let name =
-                if node == self.me { self.facts.own().name.as_ref() } else { self.hosts.names().get(&node) };
+            let name = if node == self.me {
+                self.metadata.own().name.as_ref()
+            } else {
+                self.hosts.names().get(&node)
+            };
             let labels = self.profiles.get(node).map_or_default(|profile| profile.labels.clone());
             list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
         }

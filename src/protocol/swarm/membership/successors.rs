@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::CoreConfig;
+use crate::ProtocolConfig;
 use crate::swarm::{KnownHosts, KnownMembers};
 use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
@@ -26,7 +26,7 @@ pub(crate) struct Successors {
 }
 
 impl Successors {
-    pub(crate) fn new(config: &CoreConfig) -> Self {
+    pub(crate) fn new(config: &ProtocolConfig) -> Self {
         Self { are_expected: config.replace_after.is_none(), last_joined: None }
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::reconcile::PlacementStep;
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
@@ -80,7 +80,7 @@ impl MoveBrake {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Whether the replacement of missing members waits.
     pub(crate) fn delays_moves(&self) -> bool {
         self.brake.earlier.is_some()

@@ -5,7 +5,7 @@
 //! voter there, until a third domain has members again or the voter is expelled or removed.
 
 use crate::swarm::membership::peers::Peers;
-use crate::swarm::{JoinedSwarm, KnownMembers, NeededLinks, ReplicaPlacement};
+use crate::swarm::{JoinedMember, KnownMembers, NeededLinks, ReplicaPlacement};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_ring::Domain;
@@ -67,7 +67,7 @@ impl ReplicaPlacement {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// The nodes that should hold a partition with these voters, the owner first.
     pub(crate) fn targets(&self, partition: PartitionId, voters: &[NodeId]) -> Vec<NodeId> {
         let wanted = self.placement.placed_for(partition, &self.layout);

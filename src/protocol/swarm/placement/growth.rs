@@ -14,14 +14,14 @@
 
 use super::STEP_INTERVAL;
 use crate::Output;
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::time::Timestamp;
 use roundtable_ring::{Growth, MAX_PARTITIONS};
 use roundtable_wire::Refusal;
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub fn growth(&self) -> Growth {
-        self.facts.own().growth
+        self.metadata.own().growth
     }
 
     /// Starts to split all partitions.
@@ -54,7 +54,7 @@ impl JoinedSwarm {
         let divisions =
             self.layout.division().at(growth.depth()).zip(self.layout.division().at(growth.target()));
         let Some((division, target)) = divisions.filter(|_| growth > self.growth()) else { return };
-        self.facts.grow(growth);
+        self.metadata.grow(growth);
         self.driver.grow(growth);
         self.leaders.resize(target.count().get());
         if self.layout.reach(division) {
@@ -62,7 +62,7 @@ impl JoinedSwarm {
             self.place(now);
             self.choose_links_again();
         }
-        self.repeat_facts();
+        self.repeat_metadata();
         self.placement.reconcile_soon(now + STEP_INTERVAL);
         self.outputs.push_back(Output::Grown(growth));
     }

@@ -1,11 +1,11 @@
 //! Which partitions the swarm has, how they are numbered, and which keys belong to each: see `growth`.
 
 use crate::swarm::KnownLeaders;
-use crate::swarm::membership::metadata::MemberFacts;
+use crate::swarm::membership::metadata::KnownMetadata;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_replication::Driver;
+use roundtable_replication::MultiRaft;
 use roundtable_ring::{Division, Growth, PartitionCount, RingPosition, Span};
 use roundtable_state_machine::{Decision, Operation, Query};
 use roundtable_wire::Request;
@@ -78,9 +78,14 @@ impl PartitionLayout {
     }
 
     /// The partition that has a key, by the replicas of this node.
-    pub(crate) fn holder_of(&self, key: &[u8], facts: &MemberFacts, driver: &Driver) -> Option<PartitionId> {
+    pub(crate) fn holder_of(
+        &self,
+        key: &[u8],
+        metadata: &KnownMetadata,
+        driver: &MultiRaft,
+    ) -> Option<PartitionId> {
         let position = self.position_of(key);
-        (self.division.depth()..=facts.own().growth.target()).find_map(|depth| {
+        (self.division.depth()..=metadata.own().growth.target()).find_map(|depth| {
             let id = self.division.at(depth)?.holding(position).id();
             driver.state(id).filter(|state| state.depth() == depth).map(|_| id)
         })
@@ -92,10 +97,11 @@ impl PartitionLayout {
         &self,
         span: Span,
         operation: &Operation,
-        facts: &MemberFacts,
+        metadata: &KnownMetadata,
     ) -> Result<(), String> {
         let start = |id: PartitionId| {
-            let born = self.division.newborn(id).filter(|born| born.depth() <= facts.own().growth.target());
+            let born =
+                self.division.newborn(id).filter(|born| born.depth() <= metadata.own().growth.target());
             born.map(Span::first_position)
         };
         let own = span.first_position();
@@ -115,7 +121,12 @@ impl PartitionLayout {
     }
 
     /// Checks the request's limits, and that its key belongs to the partition.
-    pub(crate) fn check(&self, span: Span, request: &Request, facts: &MemberFacts) -> Result<(), String> {
+    pub(crate) fn check(
+        &self,
+        span: Span,
+        request: &Request,
+        metadata: &KnownMetadata,
+    ) -> Result<(), String> {
         let partition = span.number();
         let key = match request {
             Request::Write { operation, .. } => {
@@ -126,7 +137,7 @@ impl PartitionLayout {
                 if operation.key().is_none() && !operation.is_idempotent() {
                     return Err("only the partition's leader may propose this".to_owned());
                 }
-                self.check_transaction(span, operation, facts)?;
+                self.check_transaction(span, operation, metadata)?;
                 if operation.keys().any(|key| !span.holds(self.position_of(key))) {
                     return Err(format!("a key does not belong to partition {partition}"));
                 }
@@ -148,7 +159,7 @@ impl PartitionLayout {
             Request::Export(_)
             | Request::ExportAll { .. }
             | Request::Renew { .. }
-            | Request::Glance { .. }
+            | Request::ReadBatch { .. }
             | Request::Piece { .. }
             | Request::Node(_)
             | Request::Blocks { .. }
@@ -169,13 +180,13 @@ impl PartitionLayout {
     }
 
     /// Whether the keys of `span` are still in a recovered ancestor on this node.
-    pub(crate) fn awaits_split_for(&self, span: Span, driver: &Driver) -> bool {
+    pub(crate) fn awaits_split_for(&self, span: Span, driver: &MultiRaft) -> bool {
         (self.division.depth()..span.depth())
             .any(|depth| serves_recovered(span.before(depth).id(), depth, driver))
     }
 
     /// The growth that was heard of, up to the first recovered partition that has yet to split.
-    pub(crate) fn reachable(&self, leaders: &KnownLeaders, driver: &Driver) -> Growth {
+    pub(crate) fn reachable(&self, leaders: &KnownLeaders, driver: &MultiRaft) -> Growth {
         let is_unsplit = |depth: &u8| leaders.partition_ids().any(|id| serves_recovered(id, *depth, driver));
         let unsplit = (self.division.depth()..self.heard.depth()).find(is_unsplit);
         unsplit.map_or(self.heard, |depth| Growth::towards(depth + 1))
@@ -183,7 +194,7 @@ impl PartitionLayout {
 }
 
 /// Whether this node's replica of a partition has been recovered, has this depth, and serves.
-fn serves_recovered(id: PartitionId, depth: u8, driver: &Driver) -> bool {
+fn serves_recovered(id: PartitionId, depth: u8, driver: &MultiRaft) -> bool {
     driver.state(id).is_some_and(|state| state.generation() > 0 && state.depth() == depth)
         && driver.group(id).is_some_and(|group| group.has_quorum)
         && !planted(Mutation::OldGrowthBelieved)

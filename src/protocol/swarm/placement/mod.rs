@@ -23,8 +23,8 @@ use super::membership::peers::Peers;
 use super::placement::layout::PartitionLayout;
 use super::placement::reconcile::{GroupView, PlacementStep, next_step};
 use super::placement::room::{is_displaced, without_room};
-use super::{JoinedSwarm, KnownMembers};
-use crate::{CoreConfig, NodeEvent, Output};
+use super::{JoinedMember, KnownMembers};
+use crate::{NodeEvent, Output, ProtocolConfig};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
@@ -33,7 +33,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_gossip::{Change, Member};
-use roundtable_replication::{Driver, GroupStatus, Role};
+use roundtable_replication::{GroupStatus, MultiRaft, Role};
 use roundtable_ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_wire::{Message, NodeName, PeerView, StartPhase};
 
@@ -106,7 +106,12 @@ pub(super) struct ReplicaPlacement {
 
 impl ReplicaPlacement {
     /// The placement before this node knows another member.
-    pub(super) fn alone(me: NodeId, partitions: PartitionCount, config: &CoreConfig, now: Timestamp) -> Self {
+    pub(super) fn alone(
+        me: NodeId,
+        partitions: PartitionCount,
+        config: &ProtocolConfig,
+        now: Timestamp,
+    ) -> Self {
         let members = Vec::from_iter((config.weight > 0).then_some((me, config.weight)));
         Self {
             ring: Ring::new(members.clone(), partitions, ReplicaCount::default().get()),
@@ -182,7 +187,7 @@ impl ReplicaPlacement {
         layout.on_ring(id).map_or(&[], |span| self.ring.replicas(span.number()))
     }
 
-    fn transfer(&mut self, partition: PartitionId, transfer: LeadTransfer, driver: &mut Driver) {
+    fn transfer(&mut self, partition: PartitionId, transfer: LeadTransfer, driver: &mut MultiRaft) {
         let is_due =
             self.transferred.get(&partition).is_none_or(|last| transfer.at >= last.at + TRANSFER_INTERVAL);
         if is_due && driver.transfer(partition, transfer.to, transfer.at) {
@@ -227,7 +232,7 @@ impl ReplicaPlacement {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub(super) fn drain_membership(&mut self, now: Timestamp) {
         let mut changed = Vec::new();
         while let Some(output) = self.members.gossip_mut().poll_output() {
@@ -270,7 +275,7 @@ impl JoinedSwarm {
                 self.outputs.push_back(Output::Remember {
                     members,
                     notes,
-                    hosts: self.members.of_holders(self.hosts.told(&self.facts)),
+                    hosts: self.members.of_holders(self.hosts.told(&self.metadata)),
                 });
             }
         }
@@ -351,7 +356,7 @@ impl JoinedSwarm {
             // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
             members.retain(|(node, _)| self.stops.partner() != Some(*node));
         }
-        let hosts = self.hosts.placing(&self.facts, &self.links, &self.members, &self.peers);
+        let hosts = self.hosts.placing(&self.metadata, &self.links, &self.members, &self.peers);
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let mut hosts = hosts.unwrap_or_default();
@@ -403,7 +408,7 @@ impl JoinedSwarm {
                 unsettled = true;
                 continue;
             }
-            unsettled |= self.facts.raise_partition(partition, &group, &self.peers, &mut self.driver, now);
+            unsettled |= self.metadata.raise_partition(partition, &group, &self.peers, &mut self.driver, now);
             let (step, is_filling) = self.next_step(partition, &group);
             let step = step.filter(|step| {
                 !self.is_braked(step, &group, now) && !self.is_disputed(partition, &group, now)
@@ -481,7 +486,7 @@ impl JoinedSwarm {
         }
         let progress = |node: NodeId| group.progress.iter().find(|replica| replica.node == node);
         let wanted = self.targets(partition, &group.voters);
-        let mut kept = self.stops.awaited_learners(group, &self.members, &self.hosts, &self.facts);
+        let mut kept = self.stops.awaited_learners(group, &self.members, &self.hosts, &self.metadata);
         if is_displaced(&wanted, group) {
             kept.extend(without_room(group).filter(|node| self.placement.ring().members().contains(node)));
         }
@@ -498,7 +503,7 @@ impl JoinedSwarm {
                 && !self.peers.is_stopping(node)
                 // A node with a full disk can store nothing, and must not lead.
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
-                && self.facts.has_level(node)
+                && self.metadata.has_level(node)
         };
         targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
         self.peers.put_leader_first(&mut targets, &group.voters, stays);

@@ -5,13 +5,13 @@
 //! on it, and hands over what it has, as a leaving node does. It ends only when it holds nothing.
 
 use crate::Output;
-use crate::swarm::{JoinedSwarm, LastCopies};
+use crate::swarm::{JoinedMember, LastCopies};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_ring::{PlacementPolicy, PolicyChange};
 use roundtable_wire::{Message, Refusal};
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Takes the decision of an operator.
     pub(crate) fn change_policy(&mut self, change: PolicyChange, now: Timestamp) -> Result<(), Refusal> {
         if !self.level().has_policy() {
@@ -41,7 +41,7 @@ impl JoinedSwarm {
         self.members.set_policy(policy);
         self.placement.mark_stale();
         self.placement.reconcile_soon(now);
-        self.repeat_facts();
+        self.repeat_metadata();
         for node in removed {
             self.links.tell(node, &self.members, &mut self.outputs);
         }

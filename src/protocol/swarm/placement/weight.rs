@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use crate::{NodeEvent, Output};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
@@ -39,7 +39,7 @@ pub(crate) struct Undecided {
     pub(crate) waits_until: Option<Timestamp>,
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// This node joins the swarm, or returns to it.
     pub(crate) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
         if weight == 0 {
@@ -80,7 +80,7 @@ impl JoinedSwarm {
         }
         if weight > 0 || self.level().has_members_without_data() {
             self.members.gossip_mut().announce(weight, now);
-            self.repeat_facts();
+            self.repeat_metadata();
             self.drain_membership(now);
         }
     }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::{Frozen, StateMachine};
@@ -172,7 +172,7 @@ impl Exports {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub(crate) fn copies(&self) -> ReplicaCopies {
         ReplicaCopies(self.driver.copies())
     }

@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::Output;
 use crate::swarm::membership::peers::Peers;
 use crate::swarm::placement::STEP_INTERVAL;
-use crate::swarm::{JoinedSwarm, KnownMembers, NeededLinks};
+use crate::swarm::{JoinedMember, KnownMembers, NeededLinks};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_replication::{Driver, Role};
+use roundtable_replication::{MultiRaft, Role};
 use roundtable_wire::Message;
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl KnownLeaders {
         (0..).map(PartitionId).take(self.all().len())
     }
 
-    pub(crate) fn my_leads(&self, driver: &Driver) -> impl Iterator<Item = (PartitionId, u64)> {
+    pub(crate) fn my_leads(&self, driver: &MultiRaft) -> impl Iterator<Item = (PartitionId, u64)> {
         self.partition_ids().filter_map(|partition| {
             let group = driver.group(partition)?;
             (group.role == Role::Leader).then_some((partition, group.term))
@@ -73,7 +73,7 @@ impl KnownLeaders {
     pub(crate) fn announce(
         &mut self,
         swarm: SwarmId,
-        driver: &Driver,
+        driver: &MultiRaft,
         peers: &Peers,
         outputs: &mut VecDeque<Output>,
     ) {
@@ -108,7 +108,7 @@ impl KnownLeaders {
     }
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// A linked member says which partitions it leads.
     pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {
@@ -148,7 +148,7 @@ impl JoinedSwarm {
         if !self.peers.is_linked(to) {
             return;
         }
-        self.tell_facts(to);
+        self.tell_metadata(to);
         let leads: Vec<_> = self.leaders.my_leads(&self.driver).collect();
         if !leads.is_empty() {
             self.outputs.push_back(Output::Send { to, message: Message::Leading { swarm: self.id, leads } });

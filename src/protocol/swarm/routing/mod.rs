@@ -9,7 +9,7 @@ pub(crate) mod transactions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::JoinedSwarm;
+use super::JoinedMember;
 use super::placement::STEP_INTERVAL;
 use super::routing::transactions::Transactions;
 use crate::Output;
@@ -19,14 +19,14 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_replication::{GroupStatus, Outcome};
 use roundtable_ring::Span;
-use roundtable_state_machine::{Answer, Decision, Key, Operation, Query, Reply, Sender, StateMachine};
+use roundtable_state_machine::{Decision, Key, Operation, Query, QueryResult, Reply, Sender, StateMachine};
 use roundtable_wire::{
     Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
 };
 
 /// The most requests per node that wait for a key to change.
 const MAX_WAITS: usize = 16 * 1024;
-/// The most bytes of values in one answer to [`Request::Glance`].
+/// The most bytes of values in one answer to [`Request::ReadBatch`].
 const MAX_BATCH_READ_BYTES: usize = 64 * 1024;
 
 /// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
@@ -68,11 +68,11 @@ enum Route {
     Nowhere(Refusal),
 }
 
-impl JoinedSwarm {
+impl JoinedMember {
     pub(crate) fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
-        if let Request::Glance { swarm, keys, with_values } = *request {
+        if let Request::ReadBatch { swarm, keys, with_values } = *request {
             let response = if self.id.depth_in(swarm).is_some() {
-                Response::Glances(self.read_batch(keys, with_values, now))
+                Response::BatchResults(self.read_batch(keys, with_values, now))
             } else {
                 Response::Refused(Refusal::OtherSwarm)
             };
@@ -82,14 +82,14 @@ impl JoinedSwarm {
         }
     }
 
-    fn read_batch(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
+    fn read_batch(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<QueryResult>> {
         let mut left = Some(MAX_BATCH_READ_BYTES);
         let read = |key: Key| {
             let room = left?;
-            let partition = self.layout.holder_of(&key.name, &self.facts, &self.driver)?;
+            let partition = self.layout.holder_of(&key.name, &self.metadata, &self.driver)?;
             let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
             let answer = self.driver.read_at_once(partition, &query, now)?;
-            if let Answer::Entry(Some(entry)) = &answer {
+            if let QueryResult::Entry(Some(entry)) = &answer {
                 left = room.checked_sub(entry.value.len());
             }
             left.map(|_| answer)
@@ -138,7 +138,7 @@ impl JoinedSwarm {
             let why = format!("there is no partition {partition}, only {}", division.count());
             return refused(Refusal::BadRequest(why));
         };
-        if let Err(why) = self.layout.check(span, &request, &self.facts) {
+        if let Err(why) = self.layout.check(span, &request, &self.metadata) {
             return refused(Refusal::BadRequest(why));
         }
         if self.layout.awaits_split_for(span, &self.driver) {
@@ -211,7 +211,7 @@ impl JoinedSwarm {
         Ok(())
     }
 
-    /// [`Driver::kept_by_others`](roundtable_replication::Driver::kept_by_others), unless they have a leader.
+    /// [`MultiRaft::kept_by_others`](roundtable_replication::MultiRaft::kept_by_others), unless they have a leader.
     fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
         self.driver
             .kept_by_others()
@@ -298,7 +298,7 @@ impl JoinedSwarm {
             // These are not sent to a partition.
             Request::Renew { .. }
             | Request::Export(_)
-            | Request::Glance { .. }
+            | Request::ReadBatch { .. }
             | Request::Piece { .. }
             | Request::Node(_)
             | Request::Blocks { .. }

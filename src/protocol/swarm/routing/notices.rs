@@ -2,13 +2,13 @@
 
 use rand::seq::IteratorRandom;
 
-use crate::swarm::JoinedSwarm;
+use crate::swarm::JoinedMember;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::{MAX_NOTICES, Message, TransactionNotice};
 
-impl JoinedSwarm {
+impl JoinedMember {
     /// Notices from another member. Those for another leader are passed on, once.
     pub(crate) fn transaction_notices(
         &mut self,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use roundtable_core::id::{NodeId, PartitionId, Version};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_replication::{Driver, Outcome};
+use roundtable_replication::{MultiRaft, Outcome};
 use roundtable_state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
 use roundtable_wire::{MAX_NOTICES, TransactionNotice};
 
@@ -115,7 +115,7 @@ impl Transactions {
     /// The notices that are new, or due for a repetition.
     pub(crate) fn due_notices(
         &mut self,
-        driver: &mut Driver,
+        driver: &mut MultiRaft,
         me: NodeId,
         now: Timestamp,
     ) -> Vec<TransactionNotice> {
@@ -140,7 +140,7 @@ impl Transactions {
     /// Tells the participants of new commits.
     fn tell_decisions(
         &mut self,
-        driver: &Driver,
+        driver: &MultiRaft,
         partition: PartitionId,
         now: Timestamp,
         notices: &mut Vec<TransactionNotice>,
@@ -160,7 +160,7 @@ impl Transactions {
     /// Repeats what has waited for long, and asks for decisions.
     fn repeat(
         &mut self,
-        driver: &mut Driver,
+        driver: &mut MultiRaft,
         partition: PartitionId,
         now: Timestamp,
         notices: &mut Vec<TransactionNotice>,
@@ -189,7 +189,7 @@ impl Transactions {
     }
 
     /// Proposes what the notices so far ask for.
-    pub(crate) fn propose_noted(&mut self, driver: &mut Driver, now: Timestamp) {
+    pub(crate) fn propose_noted(&mut self, driver: &mut MultiRaft, now: Timestamp) {
         for (partition, decisions) in std::mem::take(&mut self.decided) {
             let mut rest = &decisions[..];
             while let Some(state) = driver.state(partition)
@@ -220,7 +220,7 @@ impl Transactions {
 
     fn propose_own(
         &mut self,
-        driver: &mut Driver,
+        driver: &mut MultiRaft,
         partition: PartitionId,
         operation: Operation,
         proposed: Proposed,

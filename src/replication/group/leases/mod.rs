@@ -24,7 +24,7 @@ pub use table::{ClientWrite, LeaseTable, TableFull};
 use super::leader::LeaderState;
 use super::{Group, GroupContext, RawRaft};
 use crate::{HolderId, Refusal};
-use roundtable_state_machine::{Answer, Operation, PartitionMark, StateMachine, Step, Target, Watch};
+use roundtable_state_machine::{Operation, PartitionMark, QueryResult, StateMachine, Step, Target, Watch};
 
 impl LeaderState {
     fn mark(&self, raw: &RawRaft, machine: &StateMachine) -> PartitionMark {
@@ -46,7 +46,7 @@ impl LeaderState {
         let replaced = match watch {
             Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
             Watch::EndLease { holder } => {
-                cx.answer(request, Answer::Lease { rank: 0, mark });
+                cx.answer(request, QueryResult::Lease { rank: 0, mark });
                 Ok(leases.end(*holder))
             }
             _ => unreachable!("the caller passes only watches about leases"),

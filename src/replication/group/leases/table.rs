@@ -7,8 +7,8 @@ use crate::{HolderId, NO_HOLDER};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::time::Timestamp;
 use roundtable_state_machine::{
-    Answer, LeaseMode, LeaseRequest, LeaseScope, MAX_LEASED_KEYS, MAX_STAGED_KEYS, Operation, Origin,
-    PartitionMark, StateMachine, Step, Target,
+    LeaseMode, LeaseRequest, LeaseScope, MAX_LEASED_KEYS, MAX_STAGED_KEYS, Operation, Origin, PartitionMark,
+    QueryResult, StateMachine, Step, Target,
 };
 
 /// Longest key lease: its client may be gone.
@@ -348,7 +348,7 @@ impl LeaseTable {
         mark: PartitionMark,
         proposed: u64,
         now: Timestamp,
-    ) -> Vec<(u64, Answer)> {
+    ) -> Vec<(u64, QueryResult)> {
         if std::mem::take(&mut self.has_changed) {
             self.begin_leases(proposed, now);
         }
@@ -360,7 +360,7 @@ impl LeaseTable {
                 return None;
             }
             lease.request = None;
-            Some((request, Answer::Lease { rank: lease.rank, mark }))
+            Some((request, QueryResult::Lease { rank: lease.rank, mark }))
         };
         self.leases.iter_mut().filter_map(grant).collect()
     }

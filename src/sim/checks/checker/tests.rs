@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use roundtable_client::Error;
 use roundtable_core::id::Version;
-use roundtable_state_machine::{Answer, Command, Operation, PartitionTime, Query, Reply, StateMachine};
+use roundtable_state_machine::{Command, Operation, PartitionTime, Query, QueryResult, Reply, StateMachine};
 
 use super::{History, Op, Pending, Recorder, Ret, Verdict};
 
@@ -155,7 +155,7 @@ impl Workload {
     fn read(&mut self, key: Vec<u8>) -> Ret {
         self.advance(self.now);
         match self.store.query(&Query::Get { key }) {
-            Answer::Entry(entry) => Ret::Entry(entry.map(|entry| (entry.value, entry.version))),
+            QueryResult::Entry(entry) => Ret::Entry(entry.map(|entry| (entry.value, entry.version))),
             other => panic!("{other:?}"),
         }
     }

@@ -3,8 +3,8 @@
 
 use super::Violation;
 use roundtable_core::id::NodeId;
-use roundtable_replication::Driver;
+use roundtable_replication::MultiRaft;
 
-pub(super) fn check(node: NodeId, driver: &mut Driver) -> Result<(), Violation> {
+pub(super) fn check(node: NodeId, driver: &mut MultiRaft) -> Result<(), Violation> {
     driver.check_invariants().map_err(|broken| Violation::new("fields agree", format!("{node:?}: {broken}")))
 }

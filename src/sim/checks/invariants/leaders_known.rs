@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Violation;
 use crate::world::World;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_replication::Role;
 
 pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
@@ -13,7 +13,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     let mut known: BTreeMap<NodeId, Vec<Option<NodeId>>> = BTreeMap::new();
     for (node, machine) in &mut world.machines {
         let now = machine.clock.show(world.now);
-        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
         known.insert(*node, swarm.view(now).leaders);
         for partition in (0..swarm.partitions()).map(PartitionId) {
             let group = swarm.driver().group(partition);

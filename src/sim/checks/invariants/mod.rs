@@ -31,7 +31,7 @@ use std::fmt;
 
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 
 /// A violated property.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,8 +91,13 @@ impl Judge {
         self.0.values().flat_map(|seen| seen.committed_writes.iter().cloned()).collect()
     }
 
-    pub(crate) fn look(&mut self, node: NodeId, core: &mut Core, now: Timestamp) -> Result<(), Violation> {
-        let Some(swarm) = core.serving() else { return Ok(()) };
+    pub(crate) fn look(
+        &mut self,
+        node: NodeId,
+        protocol: &mut Protocol,
+        now: Timestamp,
+    ) -> Result<(), Violation> {
+        let Some(swarm) = protocol.serving() else { return Ok(()) };
         let seen = self.0.entry(swarm.id()).or_default();
         let base = swarm.base();
         let driver = swarm.driver();

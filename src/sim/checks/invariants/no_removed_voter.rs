@@ -14,7 +14,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     let (ring, division, policy) = (world.ring(), world.division(), world.policy());
     let mut led = BTreeSet::new();
     for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving()) else { continue };
         for span in division.spans() {
             let Some(group) = swarm.driver().group(span.id()) else { continue };
             let partition = span.number();
@@ -44,7 +44,9 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
 pub(crate) fn owners_lead(world: &mut World) -> bool {
     let (ring, division) = (world.ring(), world.division());
     world.machines.values_mut().all(|machine| {
-        let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { return true };
+        let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving()) else {
+            return true;
+        };
         division.spans().all(|span| {
             swarm.driver().group(span.id()).is_none_or(|group| group.leader == ring.owner(span.number()))
         })

@@ -33,6 +33,6 @@ pub(crate) fn any_more(world: &World) -> Result<(), Violation> {
 /// Each running node, with the members that it lists.
 pub(super) fn member_lists(world: &World) -> impl Iterator<Item = (NodeId, Vec<MemberView>)> {
     world.machines.iter().filter_map(|(node, machine)| {
-        Some((*node, machine.core.as_ref()?.view(machine.clock.show(world.now)).ok()?.members))
+        Some((*node, machine.protocol.as_ref()?.view(machine.clock.show(world.now)).ok()?.members))
     })
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use crate::world::World;
 use roundtable_core::id::{KeyRule, PartitionId};
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 use roundtable_replication::AppliedConfig;
 use roundtable_ring::{Division, RingPosition};
 
@@ -80,7 +80,7 @@ impl Children {
 pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     let (growth, ids) = (world.growth(), world.ids());
     for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
         if growth.is_under_way() || swarm.growth() != growth {
             return Err(Violation::new(
                 PROPERTY,

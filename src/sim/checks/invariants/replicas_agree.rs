@@ -13,7 +13,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     let mut first: BTreeMap<(PartitionId, u64), (roundtable_core::id::NodeId, StateMachine)> =
         BTreeMap::new();
     for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving()) else { continue };
         if let Some(found) = swarm.verification().differing.first() {
             return Err(Violation::new("replicas agree", format!("{node:?} has found {found:?}")));
         }

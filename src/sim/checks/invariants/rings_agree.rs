@@ -16,7 +16,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     }
     let policy = world.policy();
     for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving()) else { continue };
         let placed: BTreeSet<NodeId> = swarm.placed().iter().map(|(node, _)| *node).collect();
         if *swarm.members().policy() != policy {
             return Err(Violation::new("rings agree", format!("{node:?} has not heard all of {policy:?}")));

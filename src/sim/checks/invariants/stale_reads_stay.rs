@@ -21,7 +21,7 @@ impl Shown {
         for (node, machine) in &mut world.machines {
             if machine.is_durable()
                 && nodes.contains(node)
-                && let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving())
+                && let Some(swarm) = machine.protocol.as_mut().and_then(|protocol| protocol.serving())
             {
                 let driver = &*swarm.driver();
                 let groups = driver.replicas().filter_map(|id| Some((id, driver.group(id)?)));

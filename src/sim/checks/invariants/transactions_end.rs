@@ -4,12 +4,12 @@
 use super::Violation;
 use crate::world::World;
 use roundtable_core::id::Version;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 
 pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     let partitions = world.ids();
     for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+        let Some(swarm) = machine.protocol.as_mut().and_then(Protocol::serving) else { continue };
         for partition in partitions.iter().copied() {
             let Some(state) = swarm.driver().state(partition) else { continue };
             let undecided = state.undecided().next();

@@ -7,13 +7,14 @@ use super::Violation;
 use crate::world::World;
 use crate::world::machine::Machine;
 use roundtable_core::id::NodeId;
-use roundtable_protocol::Core;
+use roundtable_protocol::Protocol;
 
 pub(crate) fn check(node: NodeId, machines: &mut BTreeMap<NodeId, Machine>) -> Result<(), Violation> {
     let wrong = |what| Err(Violation::new("no member without data ever votes", what));
     let visitors: Vec<NodeId> =
         machines.iter().filter(|(_, it)| it.is_visitor).map(|(node, _)| *node).collect();
-    let serving = machines.get_mut(&node).and_then(|machine| machine.core.as_mut()).and_then(Core::serving);
+    let serving =
+        machines.get_mut(&node).and_then(|machine| machine.protocol.as_mut()).and_then(Protocol::serving);
     let Some(swarm) = serving.filter(|_| !visitors.is_empty()) else { return Ok(()) };
     if let Some((visitor, _)) = swarm.placed().iter().find(|(member, _)| visitors.contains(member)) {
         return wrong(format!("{visitor:?} is on the ring of {node:?}"));

@@ -3,7 +3,7 @@
 
 use super::*;
 use roundtable_core::member::MemberState;
-use roundtable_wire::{Member as _, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, Member as _, SwarmConflict};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,8 +30,8 @@ impl Scenario {
         copy
     }
 
-    fn rivals(&self, node: NodeId) -> Vec<Rival> {
-        self.core(node).diagnose(self.world.machines[&node].clock.show(self.now())).rivals
+    fn rivals(&self, node: NodeId) -> Vec<SwarmConflict> {
+        self.protocol(node).diagnose(self.world.machines[&node].clock.show(self.now())).rivals
     }
 
     /// Crashes, restarts or cuts off any of these nodes, or heals the network.
@@ -61,8 +61,8 @@ fn a_swarm_is_whole_after_any_outages_beside_its_copy() {
             let lasts = scenario.world.ms(100, 40_000);
             scenario.run(lasts);
             for node in scenario.world.up().into_iter().filter(|node| original.contains(node)) {
-                assert_eq!(scenario.core(node).swarm_id(), Some(swarm), "seed {seed}");
-                assert!(scenario.rivals(node).iter().all(|it| it.kind == RivalKind::COPY), "seed {seed}");
+                assert_eq!(scenario.protocol(node).swarm_id(), Some(swarm), "seed {seed}");
+                assert!(scenario.rivals(node).iter().all(|it| it.kind == ConflictKind::COPY), "seed {seed}");
             }
         }
 
@@ -101,8 +101,8 @@ fn an_original_without_a_quorum_leaves_the_copy_ready_and_draws_no_new_node() {
         // The new node hears the original first.
         scenario.world.pause(copy, SECOND / 2);
         let new = scenario.start_durable();
-        scenario.run_until(5 * SECOND, "it has joined", |it| it.core(new).swarm_id().is_some());
-        assert_eq!(scenario.core(new).swarm_id(), scenario.core(copy).swarm_id(), "seed {seed}");
+        scenario.run_until(5 * SECOND, "it has joined", |it| it.protocol(new).swarm_id().is_some());
+        assert_eq!(scenario.protocol(new).swarm_id(), scenario.protocol(copy).swarm_id(), "seed {seed}");
     }
 }
 
@@ -111,15 +111,15 @@ fn an_original_without_a_quorum_leaves_the_copy_ready_and_draws_no_new_node() {
 fn the_newer_secret_of_a_stranger_prevails_only_during_an_outage() {
     let mut scenario = Scenario::new(1);
     let nodes = scenario.on_disks(3);
-    let rival = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
+    let rival = SwarmConflict { kind: ConflictKind::NewerSecret, host: None, prevails: true };
     let prevails = |scenario: &mut Scenario| scenario.rivals(nodes[0])[0].prevails;
     let stranger = NodeId::from_public_key([1; 32]);
-    scenario.world.with(nodes[0], |core, now| core.note_rival(rival, Some(stranger), now));
+    scenario.world.with(nodes[0], |protocol, now| protocol.note_rival(rival, Some(stranger), now));
     assert!(!prevails(&mut scenario));
     scenario.cut(&nodes[..1], &nodes[1..]);
     scenario.run_until(20 * SECOND, "it prevails", prevails);
     scenario.world.heal();
     scenario.run_until(20 * SECOND, "the quorum is back", |it| !prevails(it));
-    scenario.world.with(nodes[0], |core, now| core.note_rival(rival, Some(nodes[1]), now));
+    scenario.world.with(nodes[0], |protocol, now| protocol.note_rival(rival, Some(nodes[1]), now));
     assert!(prevails(&mut scenario), "a member refuses");
 }

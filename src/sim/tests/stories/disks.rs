@@ -8,8 +8,8 @@ use crate::world::disk::Remains;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::seeds::seeds;
 use roundtable_protocol::disk_stalls::STALL_TIMEOUT;
-use roundtable_protocol::{Core, NodeEvent, StoredBlocks, StrandedBlocks};
-use roundtable_state_machine::{Answer, Operation, Origin};
+use roundtable_protocol::{NodeEvent, Protocol, StoredBlocks, StrandedBlocks};
+use roundtable_state_machine::{Operation, Origin, QueryResult};
 use roundtable_wire::{Consistency, Leave, NodeResponse, Recover, Refusal, Request, Response};
 
 impl Scenario {
@@ -31,7 +31,7 @@ fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
     scenario.settle();
     let leaving = nodes[0];
     let events_with = |scenario: &mut Scenario, blocks| {
-        scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(blocks));
+        scenario.world.with(leaving, |protocol, _| protocol.serving().unwrap().note_blocks(blocks));
         scenario.call(leaving, Leave);
         scenario.run(Duration::from_secs(10));
         scenario.world.events[&leaving].clone()
@@ -55,7 +55,9 @@ fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
     let last = scenario.start_durable();
     scenario.settle();
     scenario.put(&[last], "key", "value");
-    scenario.world.with(last, |core, _| core.serving().unwrap().note_blocks(StoredBlocks::Unreadable));
+    scenario
+        .world
+        .with(last, |protocol, _| protocol.serving().unwrap().note_blocks(StoredBlocks::Unreadable));
     let why = "this node has the only copy of 1 key and its unreadable blocks of datasets";
     assert_eq!(scenario.call(last, Leave), Some(Response::Refused(Refusal::BadRequest(why.to_owned()))));
 }
@@ -68,7 +70,7 @@ fn blocks_that_no_member_takes_end_a_leave_unless_they_may_be_discarded() {
         scenario.settle();
         let note = |scenario: &mut Scenario, stranded| {
             let blocks = StoredBlocks::Counted { count: 2, stranded };
-            scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(blocks));
+            scenario.world.with(leaving, |protocol, _| protocol.serving().unwrap().note_blocks(blocks));
         };
         note(&mut scenario, StrandedBlocks::default());
         scenario.call(leaving, Leave);
@@ -91,7 +93,7 @@ fn a_durable_node_that_stops_keeps_data_that_no_node_takes_over() {
     let last = scenario.start_durable();
     scenario.settle();
     scenario.put(&[last], "key", "value");
-    scenario.world.with(last, Core::leave);
+    scenario.world.with(last, Protocol::leave);
     scenario
         .run_until(Duration::from_secs(1), "it has ended", |scenario| scenario.world.machines[&last].is_gone);
     scenario.world.machines.get_mut(&last).unwrap().is_gone = false;
@@ -116,7 +118,7 @@ fn a_damaged_node_on_its_own_keeps_its_swarm_and_serves_stale_reads() {
             let refused = scenario.call(node, read(swarm, &key, Consistency::Linearizable));
             assert_eq!(refused, Some(Response::Refused(Refusal::NoQuorum)), "seed {}", scenario.seed);
             let stale = scenario.call(node, read(swarm, &key, Consistency::Stale));
-            let Some(Response::Answer { answer: Answer::Entry(entry), stale: true }) = stale else {
+            let Some(Response::Answer { answer: QueryResult::Entry(entry), stale: true }) = stale else {
                 panic!("seed {}: {stale:?}", scenario.seed);
             };
             if let Some(entry) = entry {
@@ -246,7 +248,7 @@ fn members_join_and_leave_while_one_is_awaited_after_a_night() {
         scenario.run(Duration::from_secs(20));
         let ring = scenario.world.ring();
         let share = ring.partitions().iter().filter(|it| ring.replicas(*it).contains(&new));
-        let votes = scenario.core(new).replicas().into_iter().filter(|it| it.voters.contains(&new));
+        let votes = scenario.protocol(new).replicas().into_iter().filter(|it| it.voters.contains(&new));
         assert!(share.eq(votes.map(|it| it.partition)), "seed {seed}: {}", scenario.world.groups());
         scenario.leave(nodes[1]);
         scenario.read_keys(&[new], "value");
@@ -278,7 +280,7 @@ fn a_member_without_data_is_ready_while_it_can_serve_any_key() {
         assert_eq!(ready_after(&mut scenario, LONG), Ok(()), "seed {seed}");
 
         // Two voters of one partition remain.
-        let voters = scenario.core(nodes[0]).replicas().remove(0).voters;
+        let voters = scenario.protocol(nodes[0]).replicas().remove(0).voters;
         for node in nodes.iter().filter(|node| !voters[..2].contains(node)) {
             scenario.world.crash(*node, seed % 2 == 0);
         }

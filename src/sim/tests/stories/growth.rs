@@ -7,7 +7,7 @@ use crate::checks::invariants::one_holder;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_ring::{Growth, RingPosition};
-use roundtable_state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_state_machine::{Operation, Origin, Query, QueryResult, Reply};
 use roundtable_wire::{Consistency, Grow, Member as _, NodeResponse, Recover, Refusal, Request, Response};
 
 /// Much shorter than a lease.
@@ -43,10 +43,11 @@ impl Scenario {
             let consistency = Consistency::Linearizable;
             let found =
                 self.call(node, Request::Read { swarm, partition, consistency, query, forwarded: false });
-            let is_there = matches!(found, Some(Response::Answer { answer: Answer::Entry(Some(_)), .. }));
+            let is_there =
+                matches!(found, Some(Response::Answer { answer: QueryResult::Entry(Some(_)), .. }));
             assert!(is_there, "seed {}: {found:?}", self.seed);
         }
-        assert_eq!(self.core(node).replicas().iter().map(|replica| replica.keys).sum::<u64>(), 100);
+        assert_eq!(self.protocol(node).replicas().iter().map(|replica| replica.keys).sum::<u64>(), 100);
     }
 }
 
@@ -77,12 +78,14 @@ fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
         scenario.world.restart_in(survivor, Duration::from_secs(1));
         scenario.run(Duration::from_secs(2));
         // As a member without replicas would tell it.
-        scenario.world.with(survivor, |core, now| core.serving().unwrap().hear_growth(Growth::at(1), now));
+        scenario
+            .world
+            .with(survivor, |protocol, now| protocol.serving().unwrap().hear_growth(Growth::at(1), now));
         // A member that is said to lead the children, but has nothing of them.
         let empty = scenario.start_durable();
         scenario.run(Duration::from_secs(20));
         let hearsay = (PARTITIONS..2 * PARTITIONS).map(|child| (PartitionId(child), 9, empty)).collect();
-        scenario.world.with(survivor, |core, _| core.serving().unwrap().hear_leaders(hearsay));
+        scenario.world.with(survivor, |protocol, _| protocol.serving().unwrap().hear_leaders(hearsay));
 
         let swarm = scenario.swarm_of(survivor).at_depth(1);
         let mut recover =
@@ -111,7 +114,7 @@ fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
         let swarm = scenario.swarm_of(leader);
         let is_read_as_it_was = |scenario: &mut Scenario| {
             let answer = scenario.call_within(STEP, leader, read(swarm, &key, Consistency::Linearizable));
-            matches!(answer, Some(Response::Answer { answer: Answer::Entry(Some(entry)), .. }) if entry.value == b"value")
+            matches!(answer, Some(Response::Answer { answer: QueryResult::Entry(Some(entry)), .. }) if entry.value == b"value")
         };
         assert!(is_read_as_it_was(&mut scenario));
 
@@ -172,10 +175,10 @@ fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
         scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.world.crash(nodes[2], false);
         scenario.run(Duration::from_secs(5));
-        let memory = |scenario: &Scenario, node| scenario.core(node).status(scenario.now()).memory;
+        let memory = |scenario: &Scenario, node| scenario.protocol(node).status(scenario.now()).memory;
         for node in &nodes[..2] {
             let limit = memory(&scenario, *node).used / 8 * 9;
-            scenario.world.with(*node, |core, _| core.set_memory_limit(limit));
+            scenario.world.with(*node, |protocol, _| protocol.set_memory_limit(limit));
         }
         scenario.call(nodes[0], Grow { swarm: scenario.swarm_of(nodes[0]), depth: 1 });
         scenario.run(Duration::from_secs(10));
@@ -194,11 +197,11 @@ fn nodes_close_to_their_limit_grow_without_reaching_it() {
         let nodes = scenario.filled();
         scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.run(Duration::from_secs(5));
-        let memory = |scenario: &Scenario, node| scenario.core(node).status(scenario.now()).memory;
+        let memory = |scenario: &Scenario, node| scenario.protocol(node).status(scenario.now()).memory;
         for node in &nodes {
             // Less than two values: the children need it for their sessions and logs.
             let limit = memory(&scenario, *node).used + 35_000;
-            scenario.world.with(*node, |core, _| core.set_memory_limit(limit));
+            scenario.world.with(*node, |protocol, _| protocol.set_memory_limit(limit));
         }
         scenario.call(nodes[0], Grow { swarm: scenario.swarm_of(nodes[0]), depth: 1 });
         scenario.run_until(Duration::from_secs(60), "it has grown", |all| {

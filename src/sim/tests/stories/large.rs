@@ -85,7 +85,7 @@ impl Scenario {
         expected.sort_unstable();
         for node in side {
             let machine = &self.world.machines[node];
-            let view = self.core(*node).view(machine.clock.show(self.now())).unwrap();
+            let view = self.protocol(*node).view(machine.clock.show(self.now())).unwrap();
             let present = view.members.iter().filter(|member| member.state.is_present());
             assert!(present.map(|member| member.node).eq(expected.iter().copied()), "seed {}", self.seed);
         }
@@ -237,7 +237,7 @@ fn two_members_that_cannot_dial_each_other_give_up() {
 #[ignore = "slow"]
 fn labels_and_stops_reach_members_without_a_link() {
     let (mut scenario, nodes) = Scenario::large(1, 24);
-    scenario.world.with(nodes[0], roundtable_protocol::Core::hand_over);
+    scenario.world.with(nodes[0], roundtable_protocol::Protocol::hand_over);
     scenario.run(Duration::from_secs(1));
     scenario.kill(nodes[0]);
     scenario.kill(nodes[1]);
@@ -246,8 +246,8 @@ fn labels_and_stops_reach_members_without_a_link() {
     scenario.join();
     scenario.run(Duration::from_secs(2));
     for machine in scenario.world.machines.values() {
-        let Some(core) = &machine.core else { continue };
-        let members = core.members(machine.clock.show(scenario.now())).unwrap().members;
+        let Some(protocol) = &machine.protocol else { continue };
+        let members = protocol.members(machine.clock.show(scenario.now())).unwrap().members;
         assert_eq!(members.iter().filter(|member| member.labels.get("zone").is_some()).count(), 25);
         let presence = |at: usize| members.iter().find(|it| it.node == nodes[at]).unwrap().presence.name();
         assert_eq!([0, 1, 2].map(presence), ["stopped", "dead", "alive"]);

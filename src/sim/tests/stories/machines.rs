@@ -26,7 +26,7 @@ impl Scenario {
 
     /// The voters of each partition, as these nodes know them.
     fn voters(&self, nodes: &[NodeId]) -> BTreeSet<(u32, BTreeSet<NodeId>)> {
-        let replicas = nodes.iter().flat_map(|node| self.core(*node).replicas());
+        let replicas = nodes.iter().flat_map(|node| self.protocol(*node).replicas());
         replicas.map(|replica| (replica.partition.0, replica.voters.into_iter().collect())).collect()
     }
 }

@@ -11,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 fn seen(scenario: &Scenario, by: NodeId, node: NodeId) -> MemberInfo {
     let now = scenario.world.machines[&by].clock.show(scenario.now());
-    scenario.core(by).members(now).unwrap().members.into_iter().find(|it| it.node == node).unwrap()
+    scenario.protocol(by).members(now).unwrap().members.into_iter().find(|it| it.node == node).unwrap()
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn a_member_does_not_return_with_the_labels_of_its_last_run() {
         scenario.world.machines.get_mut(&node).unwrap().spot.zone = None;
         scenario.world.restart_in(node, Duration::from_secs(1));
         scenario.run_until(LIMIT, "gossip has it back", |it| {
-            let view = it.core(watcher).view(it.world.machines[&watcher].clock.show(it.now())).unwrap();
+            let view = it.protocol(watcher).view(it.world.machines[&watcher].clock.show(it.now())).unwrap();
             view.members.iter().any(|member| member.node == node && member.state.is_present())
         });
         scenario.world.heal();

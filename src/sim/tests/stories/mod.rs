@@ -35,9 +35,9 @@ use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::seeds::seeds;
 use roundtable_core::time::Timestamp;
 use roundtable_net::future::boxed;
-use roundtable_protocol::{Core, NodeEvent};
+use roundtable_protocol::{NodeEvent, Protocol};
 use roundtable_ring::PartitionCount;
-use roundtable_state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_state_machine::{Operation, Origin, Query, QueryResult, Reply};
 use roundtable_wire::{
     Consistency, Discard, Leave, Message, NodeResponse, Refusal, Request, Response, Status, View,
 };
@@ -163,7 +163,8 @@ impl Scenario {
         for attempt in 0.. {
             let node = via[attempt % via.len()];
             let request = read(self.swarm_of(node), key, Consistency::Linearizable);
-            if let Some(Response::Answer { answer: Answer::Entry(entry), .. }) = self.call(node, request) {
+            if let Some(Response::Answer { answer: QueryResult::Entry(entry), .. }) = self.call(node, request)
+            {
                 return entry.map(|entry| String::from_utf8(entry.value).unwrap());
             }
             assert!(self.now() < deadline, "seed {}: get of {key} takes longer than 5 s", self.seed);
@@ -249,13 +250,13 @@ impl Scenario {
         self.world.now
     }
 
-    fn core(&self, node: NodeId) -> &Core {
-        self.world.core(node).unwrap()
+    fn protocol(&self, node: NodeId) -> &Protocol {
+        self.world.protocol(node).unwrap()
     }
 
     /// The replicas that a node says it holds.
     fn replicas(&self, node: NodeId) -> BTreeSet<PartitionId> {
-        self.core(node).replicas().into_iter().map(|status| status.partition).collect()
+        self.protocol(node).replicas().into_iter().map(|status| status.partition).collect()
     }
 
     fn in_place(&mut self) -> bool {
@@ -367,7 +368,8 @@ fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
             let refused = scenario.call(minority, read(swarm, &key, Consistency::Linearizable));
             assert_eq!(refused, Some(Response::Refused(Refusal::NoQuorum)), "seed {}", scenario.seed);
             let stale = scenario.call(minority, read(swarm, &key, Consistency::Stale));
-            let Some(Response::Answer { answer: Answer::Entry(Some(entry)), stale: true }) = stale else {
+            let Some(Response::Answer { answer: QueryResult::Entry(Some(entry)), stale: true }) = stale
+            else {
                 panic!("seed {}: {stale:?}", scenario.seed);
             };
             assert_eq!(entry.value, b"before");
@@ -447,7 +449,7 @@ fn a_node_does_not_leave_a_partition_without_quorum() {
         }
         assert_eq!(scenario.replicas(nodes[0]).len(), PARTITIONS as usize);
         // When its process ends, it leaves in any case, and reports the loss.
-        scenario.world.with(nodes[0], Core::leave);
+        scenario.world.with(nodes[0], Protocol::leave);
         scenario.run_until(Duration::from_secs(60), "it has ended", |scenario| {
             scenario.world.machines[&nodes[0]].is_gone
         });
@@ -494,12 +496,12 @@ fn a_stopping_node_hands_over_its_leaderships_and_gets_none_back() {
         let nodes = scenario.swarm(3);
         let stopping = nodes[scenario.world.rng.random_range(0..3)];
         let leads = |scenario: &Scenario| {
-            let replicas = scenario.core(stopping).replicas();
+            let replicas = scenario.protocol(stopping).replicas();
             replicas.iter().filter(|replica| replica.leader == Some(stopping)).count()
         };
         assert!(leads(scenario) > 0, "seed {}", scenario.seed);
-        scenario.world.with(stopping, Core::hand_over);
-        let handed_over = |scenario: &mut Scenario| scenario.core(stopping).has_handed_over();
+        scenario.world.with(stopping, Protocol::hand_over);
+        let handed_over = |scenario: &mut Scenario| scenario.protocol(stopping).has_handed_over();
         scenario.run_until(Duration::from_millis(200), "all is handed over", handed_over);
         // It still owns partitions and is linked, so their leaders know that it could lead them.
         for _ in 0..20 {
@@ -539,7 +541,7 @@ fn a_node_that_has_left_does_not_delay_a_new_swarm() {
     let mut scenario = Scenario::new(3);
     let gone = scenario.start();
     scenario.settle();
-    scenario.world.with(gone, Core::leave);
+    scenario.world.with(gone, Protocol::leave);
     // Start nodes until one would wait for it: only the smallest id without a swarm creates one.
     let newcomer = loop {
         let newcomer = scenario.start();
@@ -549,7 +551,7 @@ fn a_node_that_has_left_does_not_delay_a_new_swarm() {
         scenario.kill(newcomer);
     };
     scenario.run(Duration::from_secs(5));
-    assert!(scenario.core(newcomer).swarm_id().is_some());
+    assert!(scenario.protocol(newcomer).swarm_id().is_some());
 }
 
 #[test]
@@ -581,8 +583,8 @@ fn a_crash_at_the_end_of_a_move_leaves_every_partition_a_quorum() {
         scenario.run(Duration::from_secs(5));
         for partition in (0..PARTITIONS).map(PartitionId) {
             let up = scenario.world.up();
-            let served = up.iter().map(|node| scenario.core(*node)).any(|core| {
-                core.replicas().iter().any(|replica| replica.partition == partition && replica.has_quorum)
+            let served = up.iter().map(|node| scenario.protocol(*node)).any(|protocol| {
+                protocol.replicas().iter().any(|replica| replica.partition == partition && replica.has_quorum)
             });
             assert!(served, "seed {seed}: {partition} is down");
         }
@@ -598,7 +600,7 @@ fn a_node_that_joined_as_the_last_member_left_looks_again() {
     let now = scenario.now();
     let machine = scenario.world.machines.get_mut(&last).unwrap();
     let shown = machine.clock.show(now);
-    machine.core.as_mut().unwrap().leave(shown);
+    machine.protocol.as_mut().unwrap().leave(shown);
     let joiner = scenario.start();
     // The link comes up, and the hello is answered, before the leaving node has told any other.
     scenario.run(Duration::from_millis(50));
@@ -627,7 +629,7 @@ fn say_dissolved(scenario: &mut Scenario, nodes: &[NodeId]) {
     let message = Message::Dissolved { from, into: SwarmId(from.0 ^ 1) };
     for (at, node) in nodes.iter().enumerate() {
         let (peer, message) = (nodes[(at + 1) % nodes.len()], message.clone());
-        scenario.world.with(*node, |core, now| core.message(peer, message, now));
+        scenario.world.with(*node, |protocol, now| protocol.message(peer, message, now));
     }
 }
 

@@ -31,7 +31,7 @@ impl Scenario {
     fn assert_copies(&mut self, node: NodeId, all: u64, what: &str) {
         let (bytes, started) = (VALUES * VALUE_BYTES as u64, self.now());
         self.world.events.clear();
-        let has = |it: &Self| it.core(node).replicas().iter().map(|replica| replica.keys).sum::<u64>();
+        let has = |it: &Self| it.protocol(node).replicas().iter().map(|replica| replica.keys).sum::<u64>();
         while has(self) < all && self.now().since(started) < Duration::from_secs(60) {
             self.run(Duration::from_millis(100));
         }
@@ -58,8 +58,9 @@ fn copy<K: Iterator<Item = String>>(keys: impl Fn() -> K) {
             scenario.put_values(&old, keys(), VALUES);
             let new = scenario.start();
             scenario.slow_down(new, round_trip_ms);
-            scenario
-                .run_until(Duration::from_secs(10), "it has joined", |it| it.core(new).swarm_id().is_some());
+            scenario.run_until(Duration::from_secs(10), "it has joined", |it| {
+                it.protocol(new).swarm_id().is_some()
+            });
             scenario.assert_copies(new, VALUES, &format!("{round_trip_ms} ms"));
         });
     }

@@ -34,7 +34,7 @@ impl Scenario {
     }
 
     fn leads(&self, node: NodeId) -> usize {
-        self.core(node).replicas().iter().filter(|replica| replica.leader == Some(node)).count()
+        self.protocol(node).replicas().iter().filter(|replica| replica.leader == Some(node)).count()
     }
 }
 

@@ -21,13 +21,13 @@ impl Scenario {
         let (node, mut machine) = self.world.new_machine(None, false);
         (machine.size.takes_data, machine.binary) = (takes_data, Level::LATEST);
         self.world.add(node, machine, true);
-        self.run_until(SOON, "it has joined", |it| it.core(node).joined_swarm().is_some());
+        self.run_until(SOON, "it has joined", |it| it.protocol(node).joined_swarm().is_some());
         node
     }
 
     fn visit(&mut self) -> NodeId {
         let node = self.world.start_visitor();
-        self.run_until(SOON, "it has joined", |it| it.core(node).joined_swarm().is_some());
+        self.run_until(SOON, "it has joined", |it| it.protocol(node).joined_swarm().is_some());
         node
     }
 
@@ -36,13 +36,13 @@ impl Scenario {
     }
 
     fn members_known_to(&self, node: NodeId) -> Vec<MemberView> {
-        self.core(node).view(self.world.machines[&node].clock.show(self.now())).unwrap().members
+        self.protocol(node).view(self.world.machines[&node].clock.show(self.now())).unwrap().members
     }
 
     /// Stops a node as Ctrl-C does.
     pub(super) fn stop(&mut self, node: NodeId) {
-        self.world.with(node, Core::hand_over);
-        self.run_until(2 * SECOND, "it has handed over", |it| it.core(node).has_handed_over());
+        self.world.with(node, Protocol::hand_over);
+        self.run_until(2 * SECOND, "it has handed over", |it| it.protocol(node).has_handed_over());
         self.close(node);
     }
 
@@ -114,7 +114,7 @@ fn thousands_of_applications_move_no_replica_and_leave_nothing_behind() {
     let nodes = scenario.on_disks(3);
     scenario.write_keys(&nodes, "value");
     let configs = |it: &Scenario| -> Vec<_> {
-        it.core(nodes[0]).replicas().into_iter().map(|it| (it.term, it.voters, it.learners)).collect()
+        it.protocol(nodes[0]).replicas().into_iter().map(|it| (it.term, it.voters, it.learners)).collect()
     };
     let before = configs(&scenario);
     for round in 0..2000 / AT_ONCE {
@@ -143,7 +143,7 @@ fn an_application_becomes_a_member_when_its_swarm_is_raised() {
     assert_eq!(scenario.members_known_to(node).len(), 1);
     scenario.world.replace(node, Level::LATEST);
     scenario.run_until(SOON, "it is known", |it| {
-        it.world.core(node).is_some() && it.members_known_to(node).len() == 2
+        it.world.protocol(node).is_some() && it.members_known_to(node).len() == 2
     });
     scenario.write_keys(&[application], "value");
 }
@@ -182,7 +182,7 @@ fn many_short_lived_members_leave_no_trace() {
     let nodes = scenario.on_disks(3);
     scenario.write_keys(&nodes, "value");
     let elections =
-        |it: &Scenario| nodes.iter().map(|node| it.core(*node).metrics(it.now()).elections).sum::<u64>();
+        |it: &Scenario| nodes.iter().map(|node| it.protocol(*node).metrics(it.now()).elections).sum::<u64>();
     let before = elections(&scenario);
     for batch in [1, 2, 15, 1, 3] {
         let applications: Vec<NodeId> = (0..batch).map(|_| scenario.visit()).collect();
@@ -214,7 +214,7 @@ fn a_member_without_data_waits_for_the_others_and_never_creates_a_swarm() {
 
     scenario.call(node, Discard);
     scenario.run(60 * SECOND);
-    assert_eq!(scenario.core(application).swarm_id(), None);
+    assert_eq!(scenario.protocol(application).swarm_id(), None);
 }
 
 #[test]
@@ -227,7 +227,9 @@ fn a_node_on_disk_says_that_it_depends_on_an_application_that_was_first() {
     // Writes must not go to memory alone.
     scenario.stop(node);
     scenario.run(3 * SECOND);
-    assert!(scenario.core(application).replicas().iter().all(|it| it.voters.len() == 2 && !it.has_quorum));
+    assert!(
+        scenario.protocol(application).replicas().iter().all(|it| it.voters.len() == 2 && !it.has_quorum)
+    );
 }
 
 #[test]
@@ -240,7 +242,7 @@ fn of_two_nodes_either_may_stop_for_any_time() {
             scenario.write_keys(&[staying], &format!("{away:?}"));
             scenario.run(away);
             assert!(scenario.has_said(staying, &NodeEvent::OnOneDisk { until: stopping }));
-            assert!(scenario.core(staying).replicas().iter().all(|it| it.learners == [stopping]));
+            assert!(scenario.protocol(staying).replicas().iter().all(|it| it.learners == [stopping]));
             scenario.resume(stopping);
             scenario.settle();
             scenario.read_keys(&[stopping], &format!("{away:?}"));
@@ -255,7 +257,7 @@ fn two_nodes_that_stop_together_start_again_together() {
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.on_disks(2);
         scenario.write_keys(&nodes, "value");
-        scenario.world.with(nodes[0], Core::hand_over);
+        scenario.world.with(nodes[0], Protocol::hand_over);
         scenario.run(Duration::from_millis(gap_ms));
         scenario.stop(nodes[1]);
         scenario.stop(nodes[0]);
@@ -291,10 +293,14 @@ fn the_node_that_stopped_first_does_not_serve_alone_and_can_be_recovered() {
     scenario.kill(nodes[1]);
     scenario.resume(nodes[0]);
     scenario.run(SOON);
-    assert!(scenario.core(nodes[0]).replicas().iter().all(|it| !it.has_quorum && it.voters == nodes[1..]));
+    assert!(
+        scenario.protocol(nodes[0]).replicas().iter().all(|it| !it.has_quorum && it.voters == nodes[1..])
+    );
     let swarm = scenario.swarm_of(nodes[0]);
     for partition in (0..PARTITIONS).map(PartitionId) {
-        scenario.world.with(nodes[0], |core, now| core.recover(swarm, partition, false, now).unwrap());
+        scenario
+            .world
+            .with(nodes[0], |protocol, now| protocol.recover(swarm, partition, false, now).unwrap());
     }
     scenario.read_keys(&nodes[..1], "before");
 }
@@ -305,7 +311,7 @@ fn a_stopped_node_holds_up_neither_a_growth_nor_a_successor() {
     let nodes = scenario.on_disks(2);
     scenario.stop(nodes[0]);
     let swarm = scenario.swarm_of(nodes[1]);
-    scenario.world.with(nodes[1], |core, now| core.grow(swarm, 1, now).unwrap());
+    scenario.world.with(nodes[1], |protocol, now| protocol.grow(swarm, 1, now).unwrap());
     scenario.run_until(SOON, "it has grown", |it| it.world.growth().depth() == 1);
     scenario.resume(nodes[0]);
     scenario.settle();
@@ -314,7 +320,7 @@ fn a_stopped_node_holds_up_neither_a_growth_nor_a_successor() {
     scenario.start_durable();
     scenario.run(40 * SECOND);
     scenario.settle();
-    assert!(scenario.core(nodes[1]).replicas().iter().all(|it| it.learners.is_empty()));
+    assert!(scenario.protocol(nodes[1]).replicas().iter().all(|it| it.learners.is_empty()));
 }
 
 #[test]
@@ -341,9 +347,9 @@ fn a_slow_disk_delays_the_stop_of_one_of_two_nodes_but_not_the_other() {
     let mut scenario = Scenario::new(9);
     let nodes = scenario.on_disks(2);
     scenario.world.stall(nodes[1], scenario.now() + 3 * SECOND);
-    scenario.world.with(nodes[0], Core::hand_over);
+    scenario.world.with(nodes[0], Protocol::hand_over);
     scenario.run(2 * SECOND + SECOND / 2);
-    assert!(!scenario.core(nodes[0]).has_handed_over());
+    assert!(!scenario.protocol(nodes[0]).has_handed_over());
     scenario.stop(nodes[0]);
     scenario.write_keys(&nodes[1..], "value");
 }
@@ -356,9 +362,11 @@ fn one_of_two_nodes_stops_only_when_no_joint_configuration_needs_it() {
             let mut scenario = Scenario::new(latency_ms);
             let nodes = scenario.on_disks(2);
             scenario.world.network.conditions.latency_us = (latency_ms * 500, latency_ms * 1000);
-            scenario.world.with(nodes[0], Core::hand_over);
-            scenario.run_until(SOON, "it has handed over", |it| it.core(nodes[0]).has_handed_over());
-            assert!(scenario.core(nodes[1]).replicas().iter().all(|replica| replica.voters == nodes[1..]));
+            scenario.world.with(nodes[0], Protocol::hand_over);
+            scenario.run_until(SOON, "it has handed over", |it| it.protocol(nodes[0]).has_handed_over());
+            assert!(
+                scenario.protocol(nodes[1]).replicas().iter().all(|replica| replica.voters == nodes[1..])
+            );
         }
     });
 }
@@ -416,6 +424,6 @@ fn a_requested_stop_does_not_wait_for_its_own_full_disk() {
     let mut scenario = Scenario::new(12);
     let nodes = scenario.on_disks(2);
     scenario.world.stall(nodes[0], scenario.now() + 2 * REQUESTED_STOP_LIMIT);
-    scenario.world.with(nodes[0], |core, _| core.set_full(true));
+    scenario.world.with(nodes[0], |protocol, _| protocol.set_full(true));
     assert!(scenario.request_stop(nodes[0]) < SECOND);
 }

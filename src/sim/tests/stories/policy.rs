@@ -58,7 +58,7 @@ fn a_removed_node_loses_its_vote_at_once_and_learns_of_it_after_a_power_cut() {
         scenario.crash_all(&nodes[2..]);
         assert!(scenario.world.change_policy(nodes[0], Remove(nodes[2])));
         scenario.run(3 * SECOND);
-        assert!(scenario.core(nodes[1]).replicas().iter().all(|replica| replica.voters.len() == 2));
+        assert!(scenario.protocol(nodes[1]).replicas().iter().all(|replica| replica.voters.len() == 2));
         assert_eq!(scenario.world.reports(nodes[1]).unwrap().0.members.len(), 2);
         scenario.crash_all(&nodes);
         scenario.restart_all(&nodes);

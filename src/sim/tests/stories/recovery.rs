@@ -18,7 +18,7 @@ impl Scenario {
     }
 
     fn has_replica(&self, node: NodeId, test: impl Fn(&PartitionStatus) -> bool) -> bool {
-        self.core(node).replicas().iter().any(test)
+        self.protocol(node).replicas().iter().any(test)
     }
 
     /// One of three nodes misses a growth, the others crash, and it is recovered. Returns it, and then the others.
@@ -90,7 +90,8 @@ impl Scenario {
             (recovery, found)
         });
         // A member without data would tell it so.
-        self.world.with(survivor, |core, now| core.serving().unwrap().hear_growth(Growth::at(1), now));
+        self.world
+            .with(survivor, |protocol, now| protocol.serving().unwrap().hear_growth(Growth::at(1), now));
         let actions = Action::all_for(&found, true);
         let left =
             self.run_client(2 * MINUTE, |_| async move { recovery.carry_out(actions, &mut drop).await });
@@ -99,14 +100,14 @@ impl Scenario {
 
     /// Reads a key once, as a client that takes its view from this node and asks it.
     fn read_through(&mut self, node: NodeId, key: &str) -> Option<String> {
-        let depth = self.core(node).growth().depth();
+        let depth = self.protocol(node).growth().depth();
         let span = Division::of(PARTITIONS << depth, depth)?.holding(RingPosition::of_key(key.as_bytes()));
         let (swarm, query) = (self.swarm_of(node).at_depth(depth), Query::Get { key: key.into() });
         let consistency = Consistency::Linearizable;
         match self
             .call(node, Request::Read { swarm, partition: span.id(), consistency, query, forwarded: false })
         {
-            Some(Response::Answer { answer: Answer::Entry(entry), .. }) => {
+            Some(Response::Answer { answer: QueryResult::Entry(entry), .. }) => {
                 String::from_utf8(entry?.value).ok()
             }
             _ => None,
@@ -124,8 +125,17 @@ fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
         scenario.world.network.conditions.latency_us = (20_000, 20_000);
         let new = scenario.start_durable();
         let is_changing = |it: &mut Scenario| {
-            let driver =
-                it.world.machines.get_mut(&kept).unwrap().core.as_mut().unwrap().serving().unwrap().driver();
+            let driver = it
+                .world
+                .machines
+                .get_mut(&kept)
+                .unwrap()
+                .protocol
+                .as_mut()
+                .unwrap()
+                .serving()
+                .unwrap()
+                .driver();
             let mut groups = (0..PARTITIONS).filter_map(|partition| driver.group(PartitionId(partition)));
             groups.any(|group| group.changing && group.voters.len() > 2)
         };
@@ -217,7 +227,7 @@ fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
             });
             assert_eq!(value.as_deref(), Some("new"), "{key}");
         }
-        scenario.run_until(MINUTE, "it has grown", |it| it.core(survivor).growth() == Growth::at(1));
+        scenario.run_until(MINUTE, "it has grown", |it| it.protocol(survivor).growth() == Growth::at(1));
     });
 }
 
@@ -265,7 +275,7 @@ fn a_cache_returns_nothing_of_old_nodes_that_have_grown() {
         scenario.run(SECOND / 10);
         read_all(&mut scenario, "new");
     }
-    assert_eq!(scenario.core(survivor).growth(), Growth::at(1));
+    assert_eq!(scenario.protocol(survivor).growth(), Growth::at(1));
     scenario.run_client(MINUTE, |client| async move {
         for key in keys(24) {
             client.put(key, "newer").await.unwrap();

@@ -23,7 +23,7 @@ impl Scenario {
         let swarm = self.swarm_of(node);
         let is_shown = |key: &String| {
             let answer = self.call(node, read(swarm, key, Consistency::Stale));
-            matches!(answer, Some(Response::Answer { answer: Answer::Entry(Some(_)), .. }))
+            matches!(answer, Some(Response::Answer { answer: QueryResult::Entry(Some(_)), .. }))
         };
         let shown = keys(KEYS).filter(is_shown).count();
         self.world.crash(node, false);
@@ -58,7 +58,7 @@ fn stale_reads_stay_after_a_leave_that_ends_as_a_stop() {
         scenario.put_all(&nodes, keys(KEYS), "value");
         scenario.run(SECOND / 5);
         scenario.world.crash(nodes[1], false);
-        scenario.world.with(nodes[0], Core::leave);
+        scenario.world.with(nodes[0], Protocol::leave);
         scenario.run_until(2 * SECOND, "it has ended", |it| it.world.machines[&nodes[0]].is_gone);
         scenario.world.machines.get_mut(&nodes[0]).unwrap().is_gone = false;
         assert_eq!(scenario.shown_alone(nodes[0]), KEYS);

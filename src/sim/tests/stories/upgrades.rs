@@ -19,12 +19,12 @@ impl Scenario {
 
     fn replace(&mut self, node: NodeId, binary: Level) {
         self.world.replace(node, binary);
-        self.run_until(SOON, "it is back", |scenario| scenario.world.core(node).is_some());
+        self.run_until(SOON, "it is back", |scenario| scenario.world.protocol(node).is_some());
         self.settle();
     }
 
     fn level_of(&self, node: NodeId) -> Level {
-        self.world.core(node).unwrap().level()
+        self.world.protocol(node).unwrap().level()
     }
 
     fn finished(&mut self) {
@@ -35,8 +35,8 @@ impl Scenario {
     fn at_floor(&mut self, nodes: &[NodeId]) {
         let is_there = |it: &mut Self| {
             nodes.iter().all(|node| {
-                let described = it.world.core(*node).and_then(|core| core.describe().ok());
-                let levels = described.map(|it| (it.facts.level, it.partitions));
+                let described = it.world.protocol(*node).and_then(|protocol| protocol.describe().ok());
+                let levels = described.map(|it| (it.metadata.level, it.partitions));
                 levels.is_some_and(|(own, all)| {
                     own == Level::FLOOR && all.iter().all(|(_, level)| *level == own)
                 })
@@ -51,8 +51,8 @@ impl Scenario {
     fn new_operation(&mut self, node: NodeId) -> roundtable_replication::Outcome {
         let mut outcome = None;
         let now = self.world.machines[&node].clock.show(self.world.now);
-        let core = self.world.machines.get_mut(&node).unwrap().core.as_mut().unwrap();
-        let driver = core.serving().unwrap().driver();
+        let protocol = self.world.machines.get_mut(&node).unwrap().protocol.as_mut().unwrap();
+        let driver = protocol.serving().unwrap().driver();
         let (partition, _) = driver.leading().next().unwrap();
         driver.propose(partition, 1, None, Operation::RaiseLevel { to: Level::LATEST }, now);
         while let Some(output) = driver.poll_output() {
@@ -88,7 +88,7 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
         scenario.put(&nodes, "key", "old");
         scenario.replace(nodes[0], Level::LATEST);
         let swarm = scenario.swarm_of(nodes[0]);
-        scenario.world.with(nodes[0], |core, _| assert!(core.finish(swarm, Level::LATEST).is_err()));
+        scenario.world.with(nodes[0], |protocol, _| assert!(protocol.finish(swarm, Level::LATEST).is_err()));
         scenario.replace(nodes[1], Level::LATEST);
         scenario.replace(nodes[2], Level::LATEST);
         scenario.cut(&nodes[..1], &nodes[1..]);
@@ -115,7 +115,7 @@ fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
         scenario
             .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
         assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
-        let levels = scenario.world.core(nodes[0]).unwrap().describe().unwrap().partitions;
+        let levels = scenario.world.protocol(nodes[0]).unwrap().describe().unwrap().partitions;
         assert!(levels.iter().all(|(_, level)| *level == old), "{levels:?}");
         scenario.replace(nodes[2], Level::LATEST);
         scenario.finished();
@@ -131,7 +131,7 @@ fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
     let old = scenario.world.start(true, true);
     scenario
         .run_until(SOON, "it is shut out", |it| it.world.counts.get("older members shut out") == Some(&3));
-    assert_eq!(scenario.world.core(old).unwrap().swarm_id(), None);
+    assert_eq!(scenario.world.protocol(old).unwrap().swarm_id(), None);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn the_floor_is_reached_despite_a_power_cut_at_any_moment() {
         let nodes = scenario.old_swarm(old);
         scenario.put(&nodes, "key", "old");
         scenario.world.replace(nodes[0], Level::LATEST);
-        scenario.run_until(SOON, "it is back", |it| it.world.core(nodes[0]).is_some());
+        scenario.run_until(SOON, "it is back", |it| it.world.protocol(nodes[0]).is_some());
         scenario.run(Duration::from_millis(seed % 40 * 15));
         for node in &nodes {
             scenario.world.crash(*node, true);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::faults::operator;
 use roundtable_client::health::differences::Differences;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_state_machine::{Command, StateMachine};
 use roundtable_wire::Member as _;
 
@@ -22,7 +22,7 @@ fn equal_replicas_are_compared_without_a_write_and_beside_writers() {
     let nodes = scenario.on_disks(3);
     scenario.write_keys(&nodes, "value");
     scenario.run(2 * SECOND);
-    let ends = |it: &Scenario| it.core(nodes[0]).replicas().iter().map(|it| it.last).collect::<Vec<_>>();
+    let ends = |it: &Scenario| it.protocol(nodes[0]).replicas().iter().map(|it| it.last).collect::<Vec<_>>();
     let before = ends(&scenario);
     assert_eq!(scenario.run_client(SECOND, verify), (0, 0));
     assert_eq!(ends(&scenario), before);
@@ -63,15 +63,15 @@ fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
     scenario.resume(nodes[2]);
 
     let all_know = |it: &Scenario, count| {
-        nodes.iter().all(|node| it.core(*node).verification().differing.len() == count)
+        nodes.iter().all(|node| it.protocol(*node).verification().differing.len() == count)
     };
     scenario.run_until(310 * SECOND, "all know of it", |it| all_know(it, 1));
     assert_eq!(scenario.run_client(SECOND, verify), (1, 0));
     let health = scenario.run_client(SECOND, |client| async move {
         let view = client.view().await.unwrap();
-        let replicated = Checkup::look(&client, view.clone(), Purpose::Replication).await.health();
+        let replicated = HealthReport::look(&client, view.clone(), HealthScope::Replication).await.health();
         assert_eq!(replicated.node.at_once(), 1, "a program waits for no operator");
-        Checkup::look(&client, view, Purpose::Members).await.health()
+        HealthReport::look(&client, view, HealthScope::Members).await.health()
     });
     assert_eq!(health.text(), "do not stop a node now: the replicas of 1 partition differ");
 

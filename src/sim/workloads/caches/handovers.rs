@@ -14,7 +14,7 @@ use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::future::boxed;
-use roundtable_replication::Driver;
+use roundtable_replication::MultiRaft;
 use roundtable_ring::RingPosition;
 use roundtable_state_machine::Operation;
 use roundtable_wire::Member as _;
@@ -42,9 +42,11 @@ impl World {
             .find(|node| self.ask_driver(*node, |driver, _| driver.leader(partition) == Some(*node)))
     }
 
-    fn ask_driver(&mut self, node: NodeId, ask: impl FnOnce(&mut Driver, Timestamp) -> bool) -> bool {
+    fn ask_driver(&mut self, node: NodeId, ask: impl FnOnce(&mut MultiRaft, Timestamp) -> bool) -> bool {
         let mut answer = false;
-        self.with(node, |core, now| answer = core.serving().is_some_and(|swarm| ask(swarm.driver(), now)));
+        self.with(node, |protocol, now| {
+            answer = protocol.serving().is_some_and(|swarm| ask(swarm.driver(), now))
+        });
         answer
     }
 
@@ -58,7 +60,7 @@ impl World {
             }),
             Handover::Split => {
                 let swarm = self.swarm_of(leader);
-                self.with(leader, |core, now| drop(core.grow(swarm, 1, now)));
+                self.with(leader, |protocol, now| drop(protocol.grow(swarm, 1, now)));
                 self.ask_driver(leader, |driver, _| driver.state(partition).is_some_and(|it| it.depth() > 0))
             }
             Handover::Recovery => {

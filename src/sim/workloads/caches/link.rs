@@ -15,7 +15,7 @@ use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_net::Rpc;
 use roundtable_net::future::{boxed, finish_anyway};
-use roundtable_state_machine::{Answer, MAX_DEADLINE, Operation};
+use roundtable_state_machine::{MAX_DEADLINE, Operation, QueryResult};
 use roundtable_wire::{Refusal, Request, Response, RpcError};
 
 /// The chances that an answer takes longer than any lease.
@@ -89,11 +89,11 @@ impl Rpc for ReaderLink {
         if let Response::Answer { answer, .. } = &response {
             let delays = lock(&self.state).delays;
             match answer {
-                Answer::Granted(_) => self.delay(delays.grants).await,
-                Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => {
+                QueryResult::Granted(_) => self.delay(delays.grants).await,
+                QueryResult::CacheRenewed(renewed) if renewed.recalls.is_empty() => {
                     self.delay(delays.renewals).await;
                 }
-                Answer::CacheRenewed(_) => self.delay(delays.invalidations).await,
+                QueryResult::CacheRenewed(_) => self.delay(delays.invalidations).await,
                 _ => {}
             }
         }

@@ -9,11 +9,11 @@ use roundtable_client::internal::unexpected;
 use roundtable_core::id::Version;
 use roundtable_state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
 use roundtable_state_machine::logged::Kind;
-use roundtable_state_machine::{Answer, Edits, Key, Query, joined, strings};
+use roundtable_state_machine::{Edits, Key, Query, QueryResult, joined, strings};
 
 async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
     match client.internal().of_all_kinds().internal().read(Query::GetIn { key: key.clone() }).await? {
-        Answer::Entry(entry) => Ok(entry.map(AnyEntry::from)),
+        QueryResult::Entry(entry) => Ok(entry.map(AnyEntry::from)),
         _ => Err(unexpected()),
     }
 }

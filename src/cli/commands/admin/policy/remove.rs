@@ -14,7 +14,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, visible};
 use roundtable_client::datasets::incomplete_on;
 use roundtable_client::health::missing::count_without_majority;
-use roundtable_client::health::{Checkup, Gathered, Purpose};
+use roundtable_client::health::{Gathered, HealthReport, HealthScope};
 use roundtable_client::report::names::{learn_from, named_view};
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
@@ -112,7 +112,7 @@ async fn check_copies(
     let stuck = count_without_majority(client, view, statuses, Some(node), ANSWER_LIMIT).await;
     if stuck > 0 {
         let known = Gathered { statuses: Some(statuses.to_vec()), ..Gathered::default() };
-        let checkup = Checkup::complete(client, view.clone(), Purpose::Quorum, known).await;
+        let checkup = HealthReport::complete(client, view.clone(), HealthScope::Quorum, known).await;
         let message = format!(
             "not removed: no quorum in {} without {}; {}",
             units::partitions(stuck),

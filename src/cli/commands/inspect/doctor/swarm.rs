@@ -10,7 +10,7 @@ use crate::connect::{Target, advising_login, connection, described, secret};
 use crate::systemd::{advice_beside_package, advice_under_sudo};
 use roundtable_client::health::problems::{Problem, ProblemKind, needs_link};
 use roundtable_client::health::rivals::diagnose;
-use roundtable_client::health::{Checkup, Gathered, Purpose};
+use roundtable_client::health::{Gathered, HealthReport, HealthScope};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::{name, plain_address};
@@ -118,9 +118,14 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
 }
 
 /// The checkup of a swarm, from a machine with the nodes `here`.
-pub(crate) async fn checkup(client: &Client, view: SwarmView, here: &[NodeId]) -> Checkup {
-    Checkup::complete(client, view, Purpose::Doctor, Gathered { here: here.to_vec(), ..Gathered::default() })
-        .await
+pub(crate) async fn checkup(client: &Client, view: SwarmView, here: &[NodeId]) -> HealthReport {
+    HealthReport::complete(
+        client,
+        view,
+        HealthScope::Doctor,
+        Gathered { here: here.to_vec(), ..Gathered::default() },
+    )
+    .await
 }
 
 /// A standing problem fails the command only if it concerns every machine, or if a node `here` has a part in it. `dials`
@@ -151,7 +156,7 @@ async fn read(
     connection: &Connection,
     client: &Client,
     target: &Target,
-) -> Result<(Checkup, SwarmReading), Error> {
+) -> Result<(HealthReport, SwarmReading), Error> {
     let view = named_view(client).await?;
     let secret = connection.secret();
     let dials = view.holders().take(MAX_DIALLED).map(|member| async {

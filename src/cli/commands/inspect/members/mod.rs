@@ -18,7 +18,7 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, wrapped};
 use roundtable_client::health::peers::{MemberHealth, PeerHealth};
 use roundtable_client::health::problems::{Problem, ProblemKind, unlinked};
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
@@ -107,8 +107,8 @@ pub(crate) async fn answer(
         Some(members) => Shown { details: MemberDetails::of(members), is_chosen: true },
         None => Shown { details: MemberDetails::look(client, view.node).await, is_chosen: false },
     };
-    let checkup = Checkup::look(client, view, Purpose::Members).await;
-    let Checkup { view, statuses, peers, .. } = &checkup;
+    let checkup = HealthReport::look(client, view, HealthScope::Members).await;
+    let HealthReport { view, statuses, peers, .. } = &checkup;
     let upgrade = client.internal().upgrade_of(view, statuses).await;
     let notes = cut_off_text(view, &shown.details)
         + &crowded_text(view)
@@ -232,8 +232,8 @@ fn crowded_text(view: &SwarmView) -> String {
 }
 
 /// A line for a swarm that has the machines to survive two failures, but not the replicas.
-fn replicas_text(checkup: &Checkup) -> &'static str {
-    let Checkup { view, layout, .. } = checkup;
+fn replicas_text(checkup: &HealthReport) -> &'static str {
+    let HealthReport { view, layout, .. } = checkup;
     let machines: BTreeSet<_> =
         view.holders().filter_map(|member| Domain::Machine.of(member.node, &layout.hosts)).collect();
     if machines.len() >= 5 && layout.replicas.get() == DEFAULT_REPLICAS {
@@ -283,8 +283,8 @@ struct MemberJson<'a> {
     health: MemberHealth,
 }
 
-fn members_json(checkup: &Checkup, shown: &Shown, upgrade: &UpgradeStatus) -> Value {
-    let Checkup { view, statuses, layout, peers, .. } = checkup;
+fn members_json(checkup: &HealthReport, shown: &Shown, upgrade: &UpgradeStatus) -> Value {
+    let HealthReport { view, statuses, layout, peers, .. } = checkup;
     let leads = leads(view);
     let members = shown
         .of(view)

@@ -19,7 +19,7 @@ use crate::local::signals::{self, Signals};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, write_line};
 use member::Member;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::layout::Layout;
 use roundtable_client::report::units::duration;
 use roundtable_client::report::view::leads;
@@ -201,7 +201,12 @@ async fn copied(client: &Client) -> Result<SwarmView, Failure> {
             let view = client.view().await?;
             let all_led = view.leaders.iter().all(Option::is_some);
             if all_led
-                && Checkup::look(client, view.clone(), Purpose::Replication).await.health().node.at_once() > 0
+                && HealthReport::look(client, view.clone(), HealthScope::Replication)
+                    .await
+                    .health()
+                    .node
+                    .at_once()
+                    > 0
             {
                 return Ok(view);
             }

@@ -11,7 +11,7 @@ use crate::connect::{Target, secret};
 use crate::local::directories::{Candidates, DirectoryRequest};
 use crate::local::settings::how_to_start;
 use crate::options::given::given;
-use crate::output::advice::Aim;
+use crate::output::advice::SwarmOptions;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use crate::systemd::Record;
@@ -19,7 +19,7 @@ use roundtable_client::StartError;
 use roundtable_core::data_dir::DataError;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_net::rendezvous::{Rendezvous, running_here, swarms_here};
-use roundtable_node::internal::{KeptNode, machine_id};
+use roundtable_node::internal::{DataDirInfo, machine_id};
 use roundtable_storage::DataDir;
 
 const CODE_HAS_SECRET: &str = "a code brings the swarm's secret with it. Leave --secret-file and ROUNDTABLE_SECRET out, or join by an \
@@ -111,7 +111,10 @@ fn note_earlier_joins(target: &Target) {
         known.swarms.iter().filter(|it| it.is_joined && it.nodes.is_empty() && it.service.is_none());
     for swarm in stopped {
         let Some(directory) = swarm.directories.first() else { continue };
-        let aim = Aim { swarm: (known.swarms.len() > 1).then(|| known.option_for(swarm)), ..Aim::default() };
+        let aim = SwarmOptions {
+            swarm: (known.swarms.len() > 1).then(|| known.option_for(swarm)),
+            ..SwarmOptions::default()
+        };
         note(&format!(
             "a node of this machine is a member of the swarm {} already, and needs no code. To continue with it, press \
              Ctrl-C and run {}.",
@@ -135,7 +138,7 @@ impl StartPlan {
     /// The swarm whose data this node would continue with.
     fn swarm_of_own_data(&self, target: &Target) -> Result<Option<SwarmId>, Failure> {
         Ok(match &self.data_dir {
-            Some(path) => KeptNode::read(path).ok().and_then(|node| node.swarm),
+            Some(path) => DataDirInfo::read(path).ok().and_then(|node| node.swarm),
             None if self.in_memory || self.new => None,
             None => Candidates::open(&self.request(target))?.swarm_of_unused_data(),
         })
@@ -143,7 +146,7 @@ impl StartPlan {
 
     /// Whether the node begins without data.
     pub(super) fn is_new(&self, target: &Target) -> Result<bool, Failure> {
-        let has_nothing = |path: &Path| KeptNode::read(path).is_ok_and(|node| node.swarm.is_none());
+        let has_nothing = |path: &Path| DataDirInfo::read(path).is_ok_and(|node| node.swarm.is_none());
         Ok(match &self.data_dir {
             Some(path) => !path.exists() || has_nothing(path),
             None if self.in_memory || self.new => true,
@@ -183,7 +186,7 @@ impl StartPlan {
 fn check_original(path: &Path, target: &Target) -> Result<(), StartError> {
     let runs =
         |node: &NodeId| Rendezvous::open(target.runtime_dir.clone()).is_ok_and(|it| it.is_registered(*node));
-    match KeptNode::id(path).filter(runs) {
+    match DataDirInfo::id(path).filter(runs) {
         Some(node) if !DataDir::is_locked(path) => Err(StartError::already_runs(node, path.to_owned())),
         _ => Ok(()),
     }

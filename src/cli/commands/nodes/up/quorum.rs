@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roundtable_client::health::replicas::Replicas;
-use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units;
 use roundtable_core::id::NodeId;
@@ -25,7 +25,7 @@ pub(crate) struct Cure {
 pub(crate) async fn cure(node: &Node) -> Cure {
     let client = node.client();
     let Ok(view) = named_view(&client).await else { return Cure::default() };
-    let checkup = Checkup::look(&client, view, Purpose::Quorum).await;
+    let checkup = HealthReport::look(&client, view, HealthScope::Quorum).await;
     let loss = checkup.quorum_loss();
     let view = &checkup.view;
     let absent = loss.missing();
@@ -41,7 +41,8 @@ pub(crate) async fn cure(node: &Node) -> Cure {
 pub(crate) async fn loss_without(node: &Node) -> Option<String> {
     // Without a swarm, the node has no view.
     let client = node.swarm().map(|_| node.client())?;
-    let lost = Checkup::look(&client, client.view().await.ok()?, Purpose::Quorum).await.lost_by_end();
+    let lost =
+        HealthReport::look(&client, client.view().await.ok()?, HealthScope::Quorum).await.lost_by_end();
     (lost > 0).then(|| {
         format!(
             "until it is back, the other nodes have no quorum in {}, and refuse reads and writes there. To remove \

@@ -12,7 +12,7 @@ use crate::output::render::Output;
 use roundtable_client::Client;
 use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::health::watch::MayStopWatch;
-use roundtable_client::health::{Purpose, RepeatedCheckup};
+use roundtable_client::health::{HealthScope, RepeatedCheckup};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, plain_address};
@@ -88,7 +88,7 @@ impl View {
             output,
             live: Live::new(ProgressDrawTarget::stdout()),
             looks,
-            checkups: RepeatedCheckup::new(Purpose::Up),
+            checkups: RepeatedCheckup::new(HealthScope::Up),
             members: Vec::new(),
         }
     }

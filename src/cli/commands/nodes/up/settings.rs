@@ -14,7 +14,7 @@ use crate::output::exit::Failure;
 use crate::output::render::note;
 use roundtable_client::StartError;
 use roundtable_net::{DEFAULT_PORT, port_in};
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 use roundtable_node::{Node, NodeBuilder, Reach};
 use roundtable_ports::tls::Certificate;
 use roundtable_ports::{http, redis};
@@ -72,7 +72,7 @@ fn last_settings<'a>(
     service: Option<&'a OwnService>,
 ) -> (Option<&'a Path>, SavedSettings) {
     let home = directory.or(service.map(|service| service.directory.as_path()));
-    let has_node = |home: &&Path| KeptNode::read(home).is_ok_and(|node| node.swarm.is_some());
+    let has_node = |home: &&Path| DataDirInfo::read(home).is_ok_and(|node| node.swarm.is_some());
     (home, home.filter(|home| service.is_some() || has_node(home)).map_or_default(SavedSettings::read))
 }
 
@@ -127,7 +127,7 @@ impl NodeRun<'_> {
         mut share: Share,
     ) -> Result<Started, StartError> {
         let (home, last) = last_settings(directory, self.service.as_ref());
-        let reach = self.plan.reach.clone().or_else(|| KeptNode::last_reach(home?)).unwrap_or_default();
+        let reach = self.plan.reach.clone().or_else(|| DataDirInfo::last_reach(home?)).unwrap_or_default();
         let others = KeptPorts::read(home, self.plan.swarm_name()).for_node(reach != Reach::ThisMachine);
         let best = others.choice(DEFAULT_PORT, last.port, &last).order.first().copied();
         let makes_way = share.weight == Some(0) && reach == Reach::ThisMachine && last.port.is_none();
@@ -175,7 +175,7 @@ impl NodeRun<'_> {
         let Started { node, share, last, others, .. } = started;
         let home = started.home.as_deref();
         let port = node.addresses().iter().find_map(|address| port_in(address));
-        let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
+        let port = home.and_then(DataDirInfo::last_port).or(port.filter(|_| self.up.announce.is_empty()));
         let Share { weight, zone } = share.clone();
         let mut settings =
             SavedSettings { weight, zone, port, chosen: last.chosen.clone(), ..SavedSettings::default() };
@@ -186,7 +186,7 @@ impl NodeRun<'_> {
         if let Some(port) = port.filter(|_| self.up.port.is_none()) {
             settings.made_way.extend(of_nodes.made_way(port, &in_own_swarm));
             if let Some(own) = of_nodes.own.filter(|own| *own != port && !in_own_swarm.contains(own))
-                && home.and_then(KeptNode::last_reach) == Some(Reach::Lan)
+                && home.and_then(DataDirInfo::last_reach) == Some(Reach::Lan)
             {
                 note(&format!(
                     "WARNING: another program has port {own}, so this node keeps port {port} from now on. To move it \

@@ -19,8 +19,8 @@ use crate::local::host_name;
 use crate::local::settings::SavedSettings;
 use crate::local::signals::Signals;
 use crate::output::exit::{Code, Failure};
-use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
+use crate::output::queue::{Stream, draw};
 use crate::output::render::{Output, note};
 use crate::systemd::Record;
 use roundtable_client::StartError;
@@ -29,7 +29,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_net::Interfaces;
 use roundtable_net::rendezvous::running_here;
-use roundtable_node::internal::KeptNode;
+use roundtable_node::internal::DataDirInfo;
 use roundtable_node::{Node, NodeBuilder};
 use roundtable_wire::Labels;
 
@@ -186,7 +186,7 @@ impl NodeRun<'_> {
 
     /// Waits for the addresses of the last start, if the node listens as it did then.
     async fn wait_for_kept_addresses(&self, directory: &Path, signals: &mut Signals) -> Result<(), Failure> {
-        let kept = KeptNode::read(directory).ok().filter(|_| self.plan.reach.is_none());
+        let kept = DataDirInfo::read(directory).ok().filter(|_| self.plan.reach.is_none());
         let listen = kept.map_or_default(|node| node.listen);
         tokio::select! {
             biased;

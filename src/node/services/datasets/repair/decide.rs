@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::peers::{Peer, Peers, Situation};
+use super::peers::{Peer, Peers, RepairContext};
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::NodeId;
 use roundtable_protocol::Handover;
@@ -56,8 +56,8 @@ pub(super) struct Decision {
     pub(super) is_stranded: bool,
 }
 
-pub(super) fn decide(facts: &BlockFacts<'_>, situation: &Situation, peers: &Peers) -> Decision {
-    let Situation { me, placement, handover, .. } = situation;
+pub(super) fn decide(facts: &BlockFacts<'_>, situation: &RepairContext, peers: &Peers) -> Decision {
+    let RepairContext { me, placement, handover, .. } = situation;
     let replicas = placement.replicas(facts.block);
     let is_replica = replicas.contains(me);
     let is_such = |node: &NodeId, such: fn(&Peer) -> bool| peers.get(node).is_some_and(such);
@@ -112,7 +112,12 @@ pub(super) fn decide(facts: &BlockFacts<'_>, situation: &Situation, peers: &Peer
 }
 
 /// The members to ask about a block: its replicas and the leaving members; and all others if it has no other copy.
-fn unasked(facts: &BlockFacts<'_>, situation: &Situation, peers: &Peers, has_no_copy: bool) -> Vec<NodeId> {
+fn unasked(
+    facts: &BlockFacts<'_>,
+    situation: &RepairContext,
+    peers: &Peers,
+    has_no_copy: bool,
+) -> Vec<NodeId> {
     let is_unasked = |node: &&NodeId| {
         peers.get(node).is_some_and(|peer| !peer.is_silent()) && !facts.responses.contains_key(node)
     };

@@ -10,12 +10,12 @@
 //! it with seeded faults.
 
 mod decide;
-mod fate;
-mod ledger;
+mod liveness;
 #[cfg(test)]
 mod model;
 mod peers;
 mod plan;
+mod state;
 mod task;
 mod worker;
 
@@ -27,8 +27,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Blocks;
 use super::service::CountRequest;
-use ledger::Ledger;
-use peers::Situation;
+use peers::RepairContext;
 use roundtable_client::Client;
 use roundtable_client::datasets::Placement;
 use roundtable_client::health::may_stop::blocks_text;
@@ -40,6 +39,7 @@ use roundtable_net::Rpc;
 use roundtable_net::future::{boxed, spawn_blocking};
 use roundtable_storage::BlockAccess;
 use roundtable_wire::{Describe, GetPolicy, Listed, View};
+use state::RepairState;
 use task::Outcome;
 use tracing::warn;
 use worker::Worker;
@@ -63,7 +63,7 @@ pub(super) struct Repair {
     client: Client,
     blocks: Arc<Blocks>,
     /// `None`: the node has had no blocks in its swarm.
-    ledger: Option<Ledger>,
+    ledger: Option<RepairState>,
     in_flight: JoinSet<Outcome>,
     /// The requests that wait for the count, and until when.
     counting: Option<(Instant, Vec<CountRequest>)>,
@@ -121,7 +121,7 @@ impl Repair {
             let Some(situation) = self.situation(swarm).await else { return };
             match &mut self.ledger {
                 Some(ledger) => ledger.note_situation(situation),
-                none => *none = Some(Ledger::new(situation, self.client.internal().now())),
+                none => *none = Some(RepairState::new(situation, self.client.internal().now())),
             }
         }
         let now = self.client.internal().now();
@@ -145,12 +145,12 @@ impl Repair {
     }
 
     /// `None` if the node doesn't tell where the members run: a guess would move blocks back and forth.
-    async fn situation(&self, swarm: SwarmId) -> Option<Situation> {
+    async fn situation(&self, swarm: SwarmId) -> Option<RepairContext> {
         let view = self.ask_own_node(View).await.filter(|view| view.swarm == swarm)?;
         let layout =
             Layout::of(self.ask_own_node(Describe).await?, self.ask_own_node(GetPolicy).await?.replicas());
         let (handover, braked) = self.blocks.duties();
-        Some(Situation {
+        Some(RepairContext {
             me: self.me,
             placement: Placement::on(&view, &layout)?,
             partitions: view.partitions as usize,
@@ -160,7 +160,7 @@ impl Repair {
         })
     }
 
-    async fn ask_own_node<A: Listed>(&self, request: A) -> Option<A::Answer> {
+    async fn ask_own_node<A: Listed>(&self, request: A) -> Option<A::Output> {
         A::answer_in(self.client.internal().rpc().call(self.me, request.into(), RESPONSE_LIMIT).await.ok()?)
     }
 
@@ -235,7 +235,7 @@ impl Repair {
         }
         self.wait_note_at = Some(Instant::now() + WAIT_NOTE_INTERVAL);
         let mut waits = format!("this node still has {} to hand over", blocks_text(count as u64));
-        let Situation { placement, present, .. } = ledger.situation();
+        let RepairContext { placement, present, .. } = ledger.situation();
         for (node, refusal) in ledger.lacking() {
             let why = refusal
                 .map_or_else(|| format!("{} lacks some of them", name(node)), |why| refusal_text(node, why));

@@ -27,7 +27,7 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 
 /// The swarm as a node sees it.
 #[derive(Debug, Clone)]
-pub(super) struct Situation {
+pub(super) struct RepairContext {
     pub(super) me: NodeId,
     pub(super) placement: Placement,
     /// The number of partitions, each of which a listing of all datasets reads.
@@ -40,7 +40,7 @@ pub(super) struct Situation {
     pub(super) handover: Option<Handover>,
 }
 
-impl Situation {
+impl RepairContext {
     /// Whether the same decisions follow from both.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         self.placement.ring() == other.placement.ring()

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::decide::{BlockFacts, Decision, Responses, Step, decide};
-use super::fate::{Existence, Fate};
-use super::peers::{Peers, Situation};
+use super::liveness::{DatasetLiveness, Existence};
+use super::peers::{Peers, RepairContext};
 use roundtable_client::datasets::is_temporary;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
@@ -86,7 +86,7 @@ impl Followed {
         &self,
         block: BlockId,
         stored: StoredBlock,
-        situation: &Situation,
+        situation: &RepairContext,
         peers: &Peers,
     ) -> Decision {
         let facts = BlockFacts {
@@ -105,7 +105,7 @@ impl Followed {
     pub(super) fn make_plan(
         &self,
         id: DatasetId,
-        situation: &Situation,
+        situation: &RepairContext,
         peers: &Peers,
         now: Timestamp,
     ) -> Plan {
@@ -120,15 +120,17 @@ impl Followed {
             let block = BlockId { dataset: id, number: *number };
             let can_be_sent = self.can_send(*stored);
             match &self.existence.fate {
-                Fate::Sealed(numbers) if numbers.binary_search(number).is_err() => plan.unused.push(block),
-                Fate::Sealed(_) => {
+                DatasetLiveness::Sealed(numbers) if numbers.binary_search(number).is_err() => {
+                    plan.unused.push(block)
+                }
+                DatasetLiveness::Sealed(_) => {
                     let decision = self.decide(block, *stored, situation, peers);
                     if stored.flaw.is_none_or(|flaw| flaw == Flaw::Unreadable && may_be_passing) {
                         *plan.groups.entry(decision.holders.clone()).or_default() += 1;
                     }
                     plan.add(block, *stored, can_be_sent, decision);
                 }
-                Fate::Unsealed if situation.handover.is_some() || !can_be_sent => {
+                DatasetLiveness::Unsealed if situation.handover.is_some() || !can_be_sent => {
                     plan.add(block, *stored, can_be_sent, self.decide(block, *stored, situation, peers));
                 }
                 // Its writer sends it to the replicas, or it has not been looked up.

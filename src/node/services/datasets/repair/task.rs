@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fate::{Found, Lookup};
+use super::liveness::{Found, Lookup};
 use super::peers::Polled;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
@@ -41,12 +41,12 @@ pub(super) enum Task {
         dropped: Vec<BlockId>,
         kept: Vec<BlockId>,
     },
-    Tidy(Vec<Chore>),
+    Tidy(Vec<DiskTask>),
 }
 
 /// Work on the own disk that needs no other member.
 #[derive(Debug, Clone)]
-pub(super) enum Chore {
+pub(super) enum DiskTask {
     NoteSealed(DatasetId, Vec<u8>),
     RemoveUnused(BlockId),
     RemoveDataset(DatasetId),
@@ -118,7 +118,7 @@ impl Outcome {
     }
 }
 
-impl Chore {
+impl DiskTask {
     pub(super) fn removed_dataset(&self) -> Option<DatasetId> {
         match self {
             Self::RemoveDataset(id) | Self::Expire(id, _) => Some(*id),

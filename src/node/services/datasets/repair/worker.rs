@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 
 use super::super::Blocks;
-use super::fate::{Found, Lookup};
+use super::liveness::{Found, Lookup};
 use super::peers::Polled;
-use super::task::{Chore, CopyFailure, Outcome, Task};
+use super::task::{CopyFailure, DiskTask, Outcome, Task};
 use roundtable_client::Client;
 use roundtable_client::datasets::{BLOCK_LIMIT, Placement, verify_on};
 use roundtable_core::dataset::BlockId;
@@ -75,7 +75,7 @@ impl Worker {
                 Outcome::Dropped
             }
             Task::Tidy(chores) => {
-                let removed = chores.iter().filter_map(Chore::removed_dataset).collect();
+                let removed = chores.iter().filter_map(DiskTask::removed_dataset).collect();
                 self.in_store(|store| chores.into_iter().for_each(|chore| tidy(store, chore))).await;
                 Outcome::Tidied(removed)
             }
@@ -239,14 +239,14 @@ impl Worker {
     }
 }
 
-fn tidy(store: &BlockStore, chore: Chore) {
+fn tidy(store: &BlockStore, chore: DiskTask) {
     if let Some(dataset) = chore.removed_dataset() {
         debug!(%dataset, "deleting the blocks of a dataset that no longer exists");
     }
     match chore {
-        Chore::NoteSealed(id, name) => store.note_sealed(id, &name),
-        Chore::RemoveUnused(block) => store.remove(block, BlockIndex::remove_unused),
-        Chore::RemoveDataset(id) => store.remove_dataset(id, |index| index.remove_dataset(id)),
-        Chore::Expire(id, uses) => store.remove_dataset(id, |index| index.expire(id, uses)),
+        DiskTask::NoteSealed(id, name) => store.note_sealed(id, &name),
+        DiskTask::RemoveUnused(block) => store.remove(block, BlockIndex::remove_unused),
+        DiskTask::RemoveDataset(id) => store.remove_dataset(id, |index| index.remove_dataset(id)),
+        DiskTask::Expire(id, uses) => store.remove_dataset(id, |index| index.expire(id, uses)),
     }
 }

@@ -12,7 +12,7 @@ use super::record::SAMPLES;
 use super::{FAR_MS, FEW_SAMPLES, Peers, SLOW_SECONDS, whole_ms};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_wire::{Handicap, LinkQuality};
+use roundtable_wire::{LeaderPenalty, LinkQuality};
 
 /// A leader gives the lead away when its syncs were slow in this many seconds. By then, the others have told theirs.
 const YIELD_SECONDS: usize = 5;
@@ -45,7 +45,7 @@ impl Peers {
     }
 
     /// Why this node should lead rather than another voter.
-    pub(super) fn handicap(&self, node: NodeId, voters: &[NodeId]) -> Option<Handicap> {
+    pub(super) fn handicap(&self, node: NodeId, voters: &[NodeId]) -> Option<LeaderPenalty> {
         let ours = self.reach(self.me, voters);
         let theirs = self.reach(node, voters);
         let is_far = self.samples(node) >= FEW_SAMPLES
@@ -53,12 +53,12 @@ impl Peers {
         match (ours.is_unsteady, theirs.is_unsteady) {
             _ if planted(Mutation::OwnerAlwaysLeads) => None,
             _ if self.has_slow_disk(node, voters) && !self.has_slow_disk(self.me, voters) => {
-                Some(Handicap::Unsteady)
+                Some(LeaderPenalty::Unsteady)
             }
-            _ if self.syncs_too_late_for_transfer(node) => Some(Handicap::Unsteady),
-            (false, is_unsteady) if is_unsteady || self.is_unsteady(node) => Some(Handicap::Unsteady),
+            _ if self.syncs_too_late_for_transfer(node) => Some(LeaderPenalty::Unsteady),
+            (false, is_unsteady) if is_unsteady || self.is_unsteady(node) => Some(LeaderPenalty::Unsteady),
             (true, false) => None,
-            _ => is_far.then_some(Handicap::Far),
+            _ => is_far.then_some(LeaderPenalty::Far),
         }
     }
 

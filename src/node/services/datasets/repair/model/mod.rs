@@ -19,7 +19,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::peers::Situation;
+use super::peers::RepairContext;
 use super::task::Task;
 use node::{Disk, Process};
 use roundtable_client::datasets::{Confirmation, Placement};
@@ -101,8 +101,8 @@ impl World {
             .unwrap()
     }
 
-    fn situation(&self, me: NodeId) -> Situation {
-        Situation {
+    fn situation(&self, me: NodeId) -> RepairContext {
+        RepairContext {
             me,
             placement: self.placement(),
             partitions: 2,

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::ledger::Ledger;
-use super::super::peers::Situation;
+use super::super::peers::RepairContext;
+use super::super::state::RepairState;
 use super::super::task::{Outcome, Task};
 use crate::services::datasets::given_up::GivenUp;
 use roundtable_core::dataset::BlockId;
@@ -42,9 +42,9 @@ pub(super) struct InFlight {
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) index: BlockIndex,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: RepairState,
     /// What the node's core knows. It may lag behind the swarm.
-    pub(super) situation: Situation,
+    pub(super) situation: RepairContext,
     pub(super) in_flight: Vec<InFlight>,
     pub(super) given_up: GivenUp,
     cursor: Option<u64>,
@@ -52,7 +52,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn start(disk: &Disk, situation: Situation, random: u64, now: Timestamp) -> Self {
+    pub(super) fn start(disk: &Disk, situation: RepairContext, random: u64, now: Timestamp) -> Self {
         let mut datasets: BTreeMap<DatasetId, StoredDataset> = BTreeMap::new();
         for block in disk.files.keys() {
             let dataset = datasets.entry(block.dataset).or_default();
@@ -69,7 +69,7 @@ impl Process {
         }
         Self {
             index,
-            ledger: Ledger::new(situation.clone(), now),
+            ledger: RepairState::new(situation.clone(), now),
             situation,
             in_flight: Vec::new(),
             given_up: GivenUp::new(random),

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use rand::RngExt as _;
 
-use super::super::fate::{Found, Lookup};
+use super::super::liveness::{Found, Lookup};
 use super::super::peers::Polled;
-use super::super::task::{Chore, CopyFailure, Outcome, Task};
+use super::super::task::{CopyFailure, DiskTask, Outcome, Task};
 use super::World;
 use super::node::{HEADER, InFlight, name_of};
 use roundtable_core::dataset::BlockId;
@@ -77,7 +77,7 @@ impl World {
                 for chore in &*chores {
                     self.tidy(me, chore);
                 }
-                Outcome::Tidied(chores.iter().filter_map(Chore::removed_dataset).collect())
+                Outcome::Tidied(chores.iter().filter_map(DiskTask::removed_dataset).collect())
             }
         });
     }
@@ -138,17 +138,17 @@ impl World {
         checksums
     }
 
-    fn tidy(&mut self, me: NodeId, chore: &Chore) {
+    fn tidy(&mut self, me: NodeId, chore: &DiskTask) {
         let (process, disk) = self.node(me);
         let removed = match chore {
-            Chore::NoteSealed(id, name) => {
+            DiskTask::NoteSealed(id, name) => {
                 process.index.note_sealed(*id, name);
                 disk.seen_sealed.insert(*id);
                 None
             }
-            Chore::RemoveUnused(block) => panic!("{block:?} is in its manifest"),
-            Chore::RemoveDataset(id) => process.index.remove_dataset(*id).map(|_| *id),
-            Chore::Expire(id, uses) => process.index.expire(*id, *uses).map(|_| *id),
+            DiskTask::RemoveUnused(block) => panic!("{block:?} is in its manifest"),
+            DiskTask::RemoveDataset(id) => process.index.remove_dataset(*id).map(|_| *id),
+            DiskTask::Expire(id, uses) => process.index.expire(*id, *uses).map(|_| *id),
         };
         disk.files.retain(|block, _| Some(block.dataset) != removed);
         let upload = self.upload.as_ref().filter(|upload| Some(upload.id) == removed);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::fate::Fate;
-use super::Ledger;
+use super::super::liveness::DatasetLiveness;
+use super::RepairState;
 use roundtable_core::id::DatasetId;
 use roundtable_core::time::Timestamp;
 
@@ -12,7 +12,7 @@ const REPLACED_TTL: Duration = Duration::from_mins(10);
 /// The most blocks of replaced datasets, besides those of the largest. The store deletes them earlier if it lacks room.
 const MAX_REPLACED_BLOCKS: usize = 1024;
 
-impl Ledger {
+impl RepairState {
     /// Notes that a client has replaced a dataset.
     pub(in super::super) fn note_retired(&mut self, id: DatasetId, now: Timestamp) {
         if let Some(dataset) = self.datasets.get_mut(&id) {
@@ -35,7 +35,7 @@ impl Ledger {
             if (is_over || self.situation.handover.is_some())
                 && let Some(dataset) = self.datasets.get_mut(&id)
             {
-                dataset.existence.fate = Fate::Removed;
+                dataset.existence.fate = DatasetLiveness::Removed;
             }
         }
     }
@@ -44,7 +44,7 @@ impl Ledger {
     fn replaced_since(&self) -> Vec<(Timestamp, DatasetId, usize)> {
         let mut replaced = Vec::new();
         for (id, dataset) in &self.datasets {
-            if let Fate::Replaced(since) = dataset.existence.fate {
+            if let DatasetLiveness::Replaced(since) = dataset.existence.fate {
                 replaced.push((since, *id, dataset.stored.blocks.len()));
             }
         }

@@ -16,7 +16,7 @@ const MAX_PASSED: usize = 32;
 
 /// The blocks that a node is passing on.
 #[derive(Debug)]
-pub(super) struct Onward {
+pub(super) struct ChainForwarder {
     permits: Arc<Semaphore>,
     sender: mpsc::Sender<Passing>,
     receiver: Mutex<mpsc::Receiver<Passing>>,
@@ -31,7 +31,7 @@ struct Passing {
     permit: OwnedSemaphorePermit,
 }
 
-impl Onward {
+impl ChainForwarder {
     pub(super) fn new() -> Self {
         let (sender, receiver) = mpsc::channel(MAX_PASSED);
         Self { permits: Arc::new(Semaphore::new(MAX_PASSED)), sender, receiver: Mutex::new(receiver) }

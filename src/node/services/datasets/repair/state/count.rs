@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use super::super::peers::Peer;
 use super::super::plan::Lack;
 use super::super::task::Lane;
-use super::Ledger;
+use super::RepairState;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_protocol::StrandedBlocks;
 use roundtable_wire::{BlockRefusal, CopyGroup, MAX_COPY_GROUPS, PeerBlocks};
 
-impl Ledger {
+impl RepairState {
     /// Begins to bring the count up to date. Note the index and the situation first.
     pub(in super::super) fn begin_count(&mut self, afresh: bool, now: Timestamp) {
         for dataset in self.datasets.values_mut().filter(|_| !planted(Mutation::NewDatasetNotCounted)) {

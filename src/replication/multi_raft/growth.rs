@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use super::{Driver, Group};
+use super::{Group, MultiRaft};
 use crate::{GroupStatus, Output, log};
 use roundtable_core::id::{KeyRule, PartitionId, ReplicaId};
 use roundtable_core::mutation::{Mutation, planted};
@@ -31,7 +31,7 @@ const KEYS_AT_A_TIME: usize = 4096;
 /// The pause after [`KEYS_AT_A_TIME`] keys.
 const PAUSE: Duration = Duration::from_millis(1);
 
-impl Driver {
+impl MultiRaft {
     /// Sets the rule by which the swarm places keys.
     pub fn set_key_rule(&mut self, rule: KeyRule) {
         self.cx.rule = rule;

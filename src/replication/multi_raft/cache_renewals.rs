@@ -1,12 +1,12 @@
 //! Renews cache leases: one request covers all partitions that this node leads.
 
-use super::Driver;
+use super::MultiRaft;
 use crate::Refusal;
 use roundtable_core::time::Timestamp;
-use roundtable_state_machine::{Answer, CacheRenewal};
+use roundtable_state_machine::{CacheRenewal, QueryResult};
 
-impl Driver {
-    /// Answered by [`Answer::CacheRenewed`] within [`CacheRenewal::INTERVAL`].
+impl MultiRaft {
+    /// Answered by [`QueryResult::CacheRenewed`] within [`CacheRenewal::INTERVAL`].
     pub fn renew_cache(&mut self, request: u64, renewal: CacheRenewal, now: Timestamp) {
         self.advance_to(now);
         let Some(tasks) = self.cx.caches.renew(request, renewal, self.cx.now) else {
@@ -37,7 +37,7 @@ impl Driver {
             .caches
             .answer_due(now, |partition| self.groups.get_mut(partition)?.extend_cache_lease(now))
         {
-            self.cx.answer(request, Answer::CacheRenewed(renewed));
+            self.cx.answer(request, QueryResult::CacheRenewed(renewed));
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::super::fate::{Fate, Lookup};
-use super::super::task::{Chore, Lane, Task};
-use super::Ledger;
+use super::super::liveness::{DatasetLiveness, Lookup};
+use super::super::task::{DiskTask, Lane, Task};
+use super::RepairState;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::time::Timestamp;
@@ -24,7 +24,7 @@ const COPIES_AT_ONCE: usize = 4;
 /// So many members are polled in any case, for the datasets that clients have given up.
 const MIN_POLLED: usize = 2;
 
-impl Ledger {
+impl RepairState {
     /// The tasks to begin now. Each must end with one call of [`handle`](Self::handle).
     pub(in super::super) fn tasks(&mut self, now: Timestamp) -> Vec<Task> {
         self.end_replaced(now);
@@ -110,16 +110,16 @@ impl Ledger {
 
     fn chores(&self) -> Option<Task> {
         let of_datasets = self.datasets.iter().filter_map(|(id, dataset)| match dataset.existence.fate {
-            Fate::Removed => Some(Chore::RemoveDataset(*id)),
-            Fate::Expired(uses) => Some(Chore::Expire(*id, uses)),
-            Fate::Sealed(_) | Fate::Replaced(_)
+            DatasetLiveness::Removed => Some(DiskTask::RemoveDataset(*id)),
+            DatasetLiveness::Expired(uses) => Some(DiskTask::Expire(*id, uses)),
+            DatasetLiveness::Sealed(_) | DatasetLiveness::Replaced(_)
                 if !dataset.stored.was_sealed || dataset.stored.name != dataset.existence.name =>
             {
-                Some(Chore::NoteSealed(*id, dataset.existence.name.clone()?))
+                Some(DiskTask::NoteSealed(*id, dataset.existence.name.clone()?))
             }
             _ => None,
         });
-        let unused = self.plans().flat_map(|plan| &plan.unused).map(|block| Chore::RemoveUnused(*block));
+        let unused = self.plans().flat_map(|plan| &plan.unused).map(|block| DiskTask::RemoveUnused(*block));
         let chores: Vec<_> = of_datasets.chain(unused).take(BLOCKS_AT_ONCE).collect();
         (!chores.is_empty()).then_some(Task::Tidy(chores))
     }

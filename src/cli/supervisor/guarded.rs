@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::local::inherited;
 use crate::os::{self, Deadlines, Running, Signal, Start};
-use crate::output::outlet;
+use crate::output::queue;
 use crate::output::render::{Output, note};
 use roundtable_client::LockGuard;
 use roundtable_core::time::{Clock, Timestamp};
@@ -38,7 +38,7 @@ impl Launch {
         &self,
         lock: Option<&'a LockGuard>,
         variables: &[(&str, &str)],
-    ) -> io::Result<Attended<'a>> {
+    ) -> io::Result<GuardedCommand<'a>> {
         self.start_reading(None, lock, variables)
     }
 
@@ -48,9 +48,9 @@ impl Launch {
         input: Option<File>,
         lock: Option<&'a LockGuard>,
         variables: &[(&str, &str)],
-    ) -> io::Result<Attended<'a>> {
+    ) -> io::Result<GuardedCommand<'a>> {
         // The command may fill the output that it shares with this process.
-        outlet::detach_errors()?;
+        queue::detach_errors()?;
         let lease = self.lease;
         let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
         let start = Start {
@@ -73,13 +73,13 @@ impl Launch {
             }
             inherited::pass_to(command);
         })?;
-        Ok(Attended { command, lock, lease, grace, is_lost: false })
+        Ok(GuardedCommand { command, lock, lease, grace, is_lost: false })
     }
 }
 
 /// A started command. It makes progress only during [`wait`](Self::wait).
 #[derive(Debug)]
-pub(crate) struct Attended<'a> {
+pub(crate) struct GuardedCommand<'a> {
     command: Running,
     lock: Option<&'a LockGuard>,
     lease: Duration,
@@ -87,7 +87,7 @@ pub(crate) struct Attended<'a> {
     is_lost: bool,
 }
 
-impl Attended<'_> {
+impl GuardedCommand<'_> {
     /// See [`Running::reap_as_first_process`].
     pub(super) fn reap_as_first_process(&mut self) {
         self.command.reap_as_first_process();

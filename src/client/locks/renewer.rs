@@ -120,13 +120,13 @@ struct Claims {
 
 /// Renews a client's claims.
 #[derive(Debug, Default)]
-pub(crate) struct Keeper {
+pub(crate) struct LeaseRenewer {
     claims: Mutex<Claims>,
     /// Notified when a claim needs attention before `wake`.
     news: Arc<Notify>,
 }
 
-impl Keeper {
+impl LeaseRenewer {
     /// Assigns a number to a new claim, and returns the channel for its lease.
     pub(super) fn begin(&self) -> (u64, watch::Receiver<LeaseView>) {
         let mut claims = lock(&self.claims);

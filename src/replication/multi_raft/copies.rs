@@ -1,7 +1,7 @@
 //! Reads this node's replicas without asking their leaders: for a backup without a quorum, to compare replicas, and
 //! before a recovery replaces them.
 
-use super::Driver;
+use super::MultiRaft;
 use roundtable_core::id::{PartitionId, ReplicaId};
 use roundtable_ring::Span;
 use roundtable_state_machine::StateMachine;
@@ -11,7 +11,7 @@ use roundtable_wire::raft::{ReplicaCopy, StateDigest};
 /// A recovery raises replica ids by more than this. Within a generation, they rise by one for each new replica.
 const GENERATION_GAP: u64 = 1 << 20;
 
-impl Driver {
+impl MultiRaft {
     /// Asks for the digest of a replica's state at `index`. `false`: it has no state, or is past that index.
     pub fn want_digest(&mut self, partition: PartitionId, index: u64) -> bool {
         let Some(group) = self.groups.get(partition) else { return false };
@@ -28,7 +28,7 @@ impl Driver {
         self.groups.get(partition)?.term_at(index)
     }
 
-    /// Whether [`Driver::work_on_digests`] has something to do.
+    /// Whether [`MultiRaft::work_on_digests`] has something to do.
     pub fn has_digest_work(&self) -> bool {
         self.cx.digests.has_work()
     }

@@ -52,7 +52,7 @@ const FIRST_STRANGER_BACKOFF: Duration = Duration::from_secs(4);
 const LARGER_ID_DELAY: Duration = Duration::from_millis(500);
 /// The delay of the first dial of a discovered node in a large swarm. By then, gossip says whether its link is needed.
 const GOSSIP_DELAY: Duration = Duration::from_secs(3);
-/// How long [`request_link`](Book::request_link) keeps dialling a node.
+/// How long [`request_link`](AddressBook::request_link) keeps dialling a node.
 const LINK_REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// The time after which a dial no longer counts towards the limit of dials in flight. A node that hangs must not delay
 /// the dials of all others until its handshake times out.
@@ -177,7 +177,7 @@ impl DialRequest {
 
 /// The dial requests of this process.
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct AddressBook {
     us: NodeId,
     rng: StdRng,
     requests: BTreeMap<DialTarget, DialRequest>,
@@ -191,7 +191,7 @@ pub(crate) struct Book {
     unreached: usize,
 }
 
-impl Book {
+impl AddressBook {
     pub(crate) fn new(us: NodeId, seed: u64) -> Self {
         Self {
             us,
@@ -762,7 +762,7 @@ mod tests {
 
     #[test]
     fn a_few_discovered_nodes_that_never_answer_are_reported_once() {
-        let (now, mut book) = (start(), Book::new(node(0), 0));
+        let (now, mut book) = (start(), AddressBook::new(node(0), 0));
         for number in 1..=9 {
             book.hint(node(number), address(7400), now);
         }
@@ -786,7 +786,7 @@ mod tests {
 
     #[test]
     fn a_secret_counts_as_rejected_only_while_every_target_rejects_it() {
-        let (now, mut book) = (start(), Book::of_client(node(0), 0));
+        let (now, mut book) = (start(), AddressBook::of_client(node(0), 0));
         let at = |seconds| now + Duration::from_secs(seconds);
         let name: Multiaddr = "/dns/oak/tcp/1".parse().unwrap();
         book.dial(name.clone(), now);
@@ -812,7 +812,7 @@ mod tests {
 
     #[test]
     fn a_redial_begins_at_once_and_counts_only_what_follows() {
-        let (now, mut book) = (start(), Book::of_client(node(0), 0));
+        let (now, mut book) = (start(), AddressBook::of_client(node(0), 0));
         let (target, tunnel) = (DialTarget::Node(node(1)), DialTarget::Address(address(9)));
         book.dial(address(9), now);
         book.succeeded(&tunnel, node(1), now);
@@ -843,7 +843,7 @@ mod tests {
     fn the_smaller_node_dials_first() {
         let now = start();
         for (us, them, expected) in [(1, 2, now), (2, 1, now + LARGER_ID_DELAY)] {
-            let mut book = Book::new(node(us), 0);
+            let mut book = AddressBook::new(node(us), 0);
             book.keep(node(them), vec![address(1)], now);
             assert_eq!(book.next_deadline(), Some(expected));
         }
@@ -852,7 +852,7 @@ mod tests {
     #[test]
     fn a_spare_member_is_dialled_only_for_a_request_or_when_no_link_is_left() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.link_up(node(3), true, now);
         // It is kept, discovered, and at an address from the user.
         book.keep(node(2), vec![address(2)], now);
@@ -877,7 +877,7 @@ mod tests {
     #[test]
     fn a_kept_node_is_dialled_for_ever_with_a_bounded_backoff() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.keep(node(2), vec![address(1)], now);
         let (begin, mut dials) = (now, 0);
         while now < begin + Duration::from_secs(3600) {
@@ -900,8 +900,8 @@ mod tests {
     #[test]
     fn a_returning_node_or_a_new_hint_shortens_the_backoff() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
-        let is_far = |book: &Book, now| book.next_deadline().unwrap() > now + MAX_BACKOFF;
+        let mut book = AddressBook::new(node(1), 0);
+        let is_far = |book: &AddressBook, now| book.next_deadline().unwrap() > now + MAX_BACKOFF;
         for away in [2, 3] {
             book.keep(node(away), vec![address(1)], now);
         }
@@ -927,7 +927,7 @@ mod tests {
 
     #[test]
     fn only_members_that_answer_by_multicast_get_a_turn_to_ask() {
-        let (mut book, now) = (Book::new(node(5), 0), start());
+        let (mut book, now) = (AddressBook::new(node(5), 0), start());
         let [linked, without_multicast, stranger, spare] = [1, 2, 3, 7].map(node);
         for found in [linked, stranger, spare] {
             book.hint(found, address(1), now);
@@ -943,7 +943,7 @@ mod tests {
     #[test]
     fn a_forgotten_node_is_dialled_once_more_where_it_was_discovered() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         for peer in [2, 3] {
             book.hint(node(peer), address(peer.into()), now);
             book.keep(node(peer), vec![address(peer.into())], now);
@@ -967,7 +967,7 @@ mod tests {
     #[test]
     fn a_linked_node_is_not_dialled_until_the_link_breaks() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.keep(node(2), vec![address(1)], now);
         book.link_up(node(2), true, now);
         assert!(book.due(now + millis(9000), 100).is_empty());
@@ -978,7 +978,7 @@ mod tests {
     #[test]
     fn a_wanted_node_is_dialled_for_a_limited_time() {
         let now = start();
-        let mut book = Book::new(node(9), 0);
+        let mut book = AddressBook::new(node(9), 0);
         book.request_link(node(2), vec![address(1)], now);
         let (target, _) = book.due(now, 100).remove(0);
         book.failed(&target, DialFailure::Unreachable, now);
@@ -991,7 +991,7 @@ mod tests {
     #[test]
     fn repeated_requests_do_not_shorten_the_backoff() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         let mut dials = 0;
         for _ in 0..1000 {
             book.request_link(node(2), vec![address(1)], now);
@@ -1007,7 +1007,7 @@ mod tests {
     #[test]
     fn a_users_address_is_dialled_while_its_node_is_not_linked() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.dial(address(1), now);
         let (target, _) = book.due(now, 100).remove(0);
         book.failed(&target, DialFailure::Unreachable, now);
@@ -1033,7 +1033,7 @@ mod tests {
     fn dials_of_a_dead_address(is_alone: bool, during: Duration) -> usize {
         let mut now = start();
         let end = now + during;
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.dial(address(1), now);
         let (target, _) = book.due(now, 100).remove(0);
         book.link_up(node(2), true, now);
@@ -1063,7 +1063,7 @@ mod tests {
     #[test]
     fn losing_the_last_link_shortens_the_backoff() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.dial(address(1), now);
         book.link_up(node(2), true, now);
         for _ in 0..20 {
@@ -1081,12 +1081,12 @@ mod tests {
     #[test]
     fn a_name_stands_for_all_the_addresses_that_it_has_now() {
         let mut now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         let name: Multiaddr = "/dns/seeds/tcp/7400".parse().unwrap();
         let target = |port| DialTarget::Address(address(port));
         book.dial(name.clone(), now);
         // Looks the name up, and returns the addresses that are due then.
-        let mut round = |book: &mut Book, ports: &[u16]| {
+        let mut round = |book: &mut AddressBook, ports: &[u16]| {
             now += MAX_ADDRESS_BACKOFF * 2;
             assert!(
                 book.due(now, 100).iter().any(|(target, _)| *target == DialTarget::Address(name.clone()))
@@ -1110,7 +1110,7 @@ mod tests {
     #[test]
     fn our_own_address_is_dropped() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.dial(address(1), now);
         let (target, _) = book.due(now, 100).remove(0);
         book.reached_ourselves(&target, now);
@@ -1132,7 +1132,7 @@ mod tests {
             (vec![&name], vec![&own, &loopback], Some(&name)),
             (vec![&name], vec![&own, &other], None),
         ] {
-            let mut book = Book::new(node(1), 0);
+            let mut book = AddressBook::new(node(1), 0);
             for address in &given {
                 book.dial((*address).clone(), now);
             }
@@ -1149,7 +1149,7 @@ mod tests {
         for (failure, most) in [(DialFailure::Stranger, 17), (DialFailure::NoAnswer, 26)] {
             let mut now = start();
             let end = now + Duration::from_secs(600);
-            let mut book = Book::new(node(1), 0);
+            let mut book = AddressBook::new(node(1), 0);
             let mut dials = 0;
             book.hint(node(2), address(1), now);
             while now < end {
@@ -1166,7 +1166,7 @@ mod tests {
     #[test]
     fn we_do_not_dial_ourselves() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.keep(node(1), vec![address(1)], now);
         book.hint(node(1), address(1), now);
         assert!(book.due(now, 100).is_empty());
@@ -1175,7 +1175,7 @@ mod tests {
     #[test]
     fn a_client_dials_other_addresses_only_while_it_has_no_link() {
         let now = start();
-        let mut book = Book::of_client(node(1), 0);
+        let mut book = AddressBook::of_client(node(1), 0);
         book.dial(address(1), now);
         let (target, _) = book.due(now, 100).remove(0);
         book.link_up(node(2), true, now);
@@ -1189,7 +1189,7 @@ mod tests {
     #[test]
     fn nodes_that_hang_delay_other_dials_only_for_a_moment() {
         let now = start();
-        let mut book = Book::new(node(0), 0);
+        let mut book = AddressBook::new(node(0), 0);
         for peer in 1..=100 {
             book.keep(node(peer), vec![address(u16::from(peer))], now);
         }
@@ -1204,7 +1204,7 @@ mod tests {
     #[test]
     fn discovered_nodes_leave_half_of_the_dials_to_others() {
         let now = start();
-        let mut book = Book::new(node(0), 0);
+        let mut book = AddressBook::new(node(0), 0);
         for peer in 1..=100 {
             book.hint(node(peer), address(u16::from(peer)), now);
         }
@@ -1221,7 +1221,7 @@ mod tests {
     #[test]
     fn of_many_due_dials_the_oldest_go_first() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         for (late, port) in (1..=4).rev().enumerate() {
             book.dial(address(port), now + millis(late as u64));
         }
@@ -1235,7 +1235,7 @@ mod tests {
     #[test]
     fn discovered_nodes_behind_firewalls_delay_others_only_for_a_moment() {
         let now = start();
-        let mut book = Book::new(node(0), 0);
+        let mut book = AddressBook::new(node(0), 0);
         for peer in 1..=13 {
             book.hint(node(peer), address(peer.into()), now);
         }
@@ -1256,7 +1256,7 @@ mod tests {
     #[test]
     fn a_member_is_dialled_where_it_has_answered_for_another() {
         let now = start();
-        let mut book = Book::new(node(1), 0);
+        let mut book = AddressBook::new(node(1), 0);
         book.keep(node(2), vec![address(2)], now);
         for (peer, is_ours) in [(2, false), (3, false), (4, true)] {
             book.found_elsewhere(node(peer), address(9), is_ours, now);

@@ -20,7 +20,7 @@ const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::f
 pub(super) const LATE_BLOCKS: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum DatasetLiveness {
     /// It was found on the disk, and has not been looked up.
     Unknown,
     Unsealed,
@@ -61,7 +61,7 @@ pub(super) enum Found {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Existence {
-    pub(super) fate: Fate,
+    pub(super) fate: DatasetLiveness,
     pub(super) name: Option<Vec<u8>>,
     was_sealed: bool,
     /// A client has given it up, and no lookup has contradicted that.
@@ -77,7 +77,7 @@ pub(super) struct Existence {
     backoff: Backoff,
     /// While a lookup is in flight, the fate that follows if it finds nothing. That is decided before the lookup, because
     /// evidence from later doesn't show what its result means.
-    asked: Option<Fate>,
+    asked: Option<DatasetLiveness>,
     /// It may have been sealed before the current count began, since no lookup from after that has ended.
     pub(super) is_doubted: bool,
 }
@@ -86,7 +86,7 @@ impl Existence {
     pub(super) fn new(stored: &StoredDataset, now: Timestamp) -> Self {
         let is_from_disk = stored.uses == 0 || stored.was_sealed;
         Self {
-            fate: if is_from_disk { Fate::Unknown } else { Fate::Unsealed },
+            fate: if is_from_disk { DatasetLiveness::Unknown } else { DatasetLiveness::Unsealed },
             name: stored.name.clone(),
             was_sealed: stored.was_sealed,
             is_given_up: false,
@@ -102,24 +102,27 @@ impl Existence {
     }
 
     pub(super) fn is_sealed(&self) -> bool {
-        matches!(self.fate, Fate::Sealed(_))
+        matches!(self.fate, DatasetLiveness::Sealed(_))
     }
 
     pub(super) fn is_gone(&self) -> bool {
-        matches!(self.fate, Fate::Removed | Fate::Replaced(_) | Fate::Expired(_))
+        matches!(
+            self.fate,
+            DatasetLiveness::Removed | DatasetLiveness::Replaced(_) | DatasetLiveness::Expired(_)
+        )
     }
 
     /// Whether it may be sealed although the node has not seen that. A writer can return until its blocks are deleted.
     pub(super) fn may_be_sealed(&self) -> bool {
-        self.fate == Fate::Unknown
-            || matches!(self.fate, Fate::Unsealed | Fate::Expired(_)) && self.is_doubted
+        self.fate == DatasetLiveness::Unknown
+            || matches!(self.fate, DatasetLiveness::Unsealed | DatasetLiveness::Expired(_)) && self.is_doubted
     }
 
     /// Whether a count should wait for a lookup or a deletion. It doesn't wait for the retry of a failed lookup.
     pub(super) fn holds_up_count(&self, now: Timestamp) -> bool {
         let is_looked_up = self.asked.is_some() || self.due.is_some_and(|due| due <= now);
         let is_in_doubt = self.may_be_sealed() || self.is_given_up || self.was_sealed && self.has_successor;
-        !matches!(self.fate, Fate::Replaced(_)) && (self.is_gone() || is_in_doubt && is_looked_up)
+        !matches!(self.fate, DatasetLiveness::Replaced(_)) && (self.is_gone() || is_in_doubt && is_looked_up)
     }
 
     /// Notes a change of the dataset in the store.
@@ -128,7 +131,7 @@ impl Existence {
             return;
         }
         self.used_at = now;
-        if self.fate == Fate::Unsealed {
+        if self.fate == DatasetLiveness::Unsealed {
             self.name.clone_from(&stored.name);
             self.backoff.reset();
             self.look_up_by(now + self.backoff.pause());
@@ -141,8 +144,8 @@ impl Existence {
         if !is_of_later_attempt {
             self.is_given_up = true;
             self.look_up_by(now);
-            if matches!(self.fate, Fate::Replaced(_)) {
-                self.fate = Fate::Removed;
+            if matches!(self.fate, DatasetLiveness::Replaced(_)) {
+                self.fate = DatasetLiveness::Removed;
             }
         }
     }
@@ -155,7 +158,10 @@ impl Existence {
 
     /// A count begins, which must not miss a dataset that has been sealed by now.
     pub(super) fn doubt(&mut self, now: Timestamp) {
-        if matches!(self.fate, Fate::Unknown | Fate::Unsealed | Fate::Expired(_)) {
+        if matches!(
+            self.fate,
+            DatasetLiveness::Unknown | DatasetLiveness::Unsealed | DatasetLiveness::Expired(_)
+        ) {
             self.is_doubted = true;
             self.look_up_by(now);
         }
@@ -180,15 +186,15 @@ impl Existence {
     }
 
     pub(super) fn begin(&mut self, lookup: Lookup, now: Timestamp) {
-        let is_conclusive = lookup == Lookup::Listing || self.fate != Fate::Unknown;
+        let is_conclusive = lookup == Lookup::Listing || self.fate != DatasetLiveness::Unknown;
         let if_absent = if self.is_given_up || self.was_sealed && is_conclusive {
-            Fate::Removed
+            DatasetLiveness::Removed
         } else if !is_conclusive {
-            Fate::Unknown
+            DatasetLiveness::Unknown
         } else if lookup == Lookup::Listing && self.has_expired(now) {
-            Fate::Expired(self.uses)
+            DatasetLiveness::Expired(self.uses)
         } else {
-            Fate::Unsealed
+            DatasetLiveness::Unsealed
         };
         self.asked = Some(if_absent);
         self.due = None;
@@ -204,20 +210,21 @@ impl Existence {
                 let retry_at = now + self.backoff.advance();
                 return self.look_up_by(retry_at);
             }
-            Found::Manifest(numbers) => self.fate = Fate::Sealed(numbers),
+            Found::Manifest(numbers) => self.fate = DatasetLiveness::Sealed(numbers),
             Found::Name(name) => {
                 self.name = Some(name);
                 self.used_at = now;
                 if !self.is_sealed() {
-                    self.fate = Fate::Unknown;
+                    self.fate = DatasetLiveness::Unknown;
                     self.look_up_by(now);
                 }
             }
             Found::Absent | Found::Other => {
                 self.has_successor |= matches!(found, Found::Other);
-                let is_replaced = if_absent == Fate::Removed && self.has_successor && !self.is_given_up;
-                self.fate = if is_replaced { Fate::Replaced(now) } else { if_absent };
-                self.needs_listing = self.fate == Fate::Unknown;
+                let is_replaced =
+                    if_absent == DatasetLiveness::Removed && self.has_successor && !self.is_given_up;
+                self.fate = if is_replaced { DatasetLiveness::Replaced(now) } else { if_absent };
+                self.needs_listing = self.fate == DatasetLiveness::Unknown;
                 self.is_doubted &= !is_latest;
                 let pause = if self.needs_listing { Duration::ZERO } else { self.backoff.advance() };
                 return self.look_up_by(now + pause);
@@ -232,12 +239,12 @@ impl Existence {
 
     /// The store still has the dataset after its deletion, because a writer has used it meanwhile.
     pub(super) fn revive(&mut self, now: Timestamp) {
-        self.fate = Fate::Unsealed;
+        self.fate = DatasetLiveness::Unsealed;
         self.look_up_by(now);
     }
 
     fn has_expired(&self, now: Timestamp) -> bool {
-        self.fate == Fate::Unsealed && now.since(self.used_at) >= UNSEALED_TTL
+        self.fate == DatasetLiveness::Unsealed && now.since(self.used_at) >= UNSEALED_TTL
     }
 
     fn look_up_by(&mut self, time: Timestamp) {

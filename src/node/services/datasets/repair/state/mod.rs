@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::decide::Step;
-use super::fate::LATE_BLOCKS;
-use super::peers::{Outdated, Peer, Peers, Polled, Situation};
+use super::liveness::LATE_BLOCKS;
+use super::peers::{Outdated, Peer, Peers, Polled, RepairContext};
 use super::plan::{Followed, Plan};
 use super::task::{CopyFailure, Lane, Outcome, Task};
 use roundtable_core::backoff::Backoff;
@@ -26,8 +26,8 @@ const FAILURE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::
 
 /// What a node knows about its blocks in one swarm.
 #[derive(Debug)]
-pub(super) struct Ledger {
-    situation: Situation,
+pub(super) struct RepairState {
+    situation: RepairContext,
     peers: Peers,
     datasets: BTreeMap<DatasetId, Followed>,
     /// The version of the index that `datasets` shows.
@@ -44,8 +44,8 @@ pub(super) struct Ledger {
     awaited_polls: BTreeSet<NodeId>,
 }
 
-impl Ledger {
-    pub(super) fn new(situation: Situation, now: Timestamp) -> Self {
+impl RepairState {
+    pub(super) fn new(situation: RepairContext, now: Timestamp) -> Self {
         Self {
             peers: situation.present.iter().map(|node| (*node, Peer::new())).collect(),
             situation,
@@ -60,11 +60,11 @@ impl Ledger {
         }
     }
 
-    pub(super) fn situation(&self) -> &Situation {
+    pub(super) fn situation(&self) -> &RepairContext {
         &self.situation
     }
 
-    pub(super) fn note_situation(&mut self, situation: Situation) {
+    pub(super) fn note_situation(&mut self, situation: RepairContext) {
         if !situation.is_like(&self.situation) {
             let absent = self.peers.extract_if(.., |node, _| !situation.present.contains(node));
             for node in absent.map(|(node, _)| node).collect::<Vec<_>>() {

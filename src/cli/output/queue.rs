@@ -31,7 +31,7 @@ const LAST_WAIT: Duration = Duration::from_secs(1);
 
 /// The outlets of standard output and standard error: the same one if both lead to one file, so that lines keep
 /// their order.
-static OUTLETS: [OnceLock<Arc<Outlet>>; 2] = [const { OnceLock::new() }; 2];
+static OUTLETS: [OnceLock<Arc<OutputQueue>>; 2] = [const { OnceLock::new() }; 2];
 
 /// Whether each of them is a file. A journal or a container engine adds times by itself.
 static IS_FILE: OnceLock<[bool; 2]> = OnceLock::new();
@@ -45,11 +45,11 @@ pub(crate) enum Stream {
 
 /// From now on, nothing in this process waits for its output. `formats` are those of standard output and standard error.
 pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
-    let out = Outlet::start(formats[0], writer(io::stdout(), io::stdout().is_terminal()))?;
+    let out = OutputQueue::start(formats[0], writer(io::stdout(), io::stdout().is_terminal()))?;
     let err = if file_id(io::stdout()).is_some_and(|id| file_id(io::stderr()) == Some(id)) {
         Arc::clone(&out)
     } else {
-        Outlet::start(formats[1], writer(io::stderr(), io::stderr().is_terminal()))?
+        OutputQueue::start(formats[1], writer(io::stderr(), io::stderr().is_terminal()))?
     };
     IS_FILE.get_or_init(|| [is_ordinary(io::stdout()), is_ordinary(io::stderr())]);
     OUTLETS[Stream::Out as usize].get_or_init(|| out);
@@ -60,13 +60,13 @@ pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
 /// From now on, only [`finish`] waits for standard error. Its lines stay as they are.
 pub(crate) fn detach_errors() -> io::Result<()> {
     if outlet(Stream::Err).is_none() {
-        let err = Outlet::start(super::log::format(), writer(io::stderr(), io::stderr().is_terminal()))?;
+        let err = OutputQueue::start(super::log::format(), writer(io::stderr(), io::stderr().is_terminal()))?;
         OUTLETS[Stream::Err as usize].get_or_init(|| err);
     }
     Ok(())
 }
 
-fn outlet(stream: Stream) -> Option<&'static Arc<Outlet>> {
+fn outlet(stream: Stream) -> Option<&'static Arc<OutputQueue>> {
     OUTLETS[stream as usize].get()
 }
 
@@ -152,7 +152,7 @@ impl OutletJob {
 
 /// The queue of one output.
 #[derive(Default)]
-struct Outlet {
+struct OutputQueue {
     queue: Mutex<Queue>,
     changed: Condvar,
 }
@@ -166,7 +166,7 @@ struct Queue {
     dropped: usize,
 }
 
-impl Outlet {
+impl OutputQueue {
     fn start(
         format: Format,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
@@ -286,8 +286,8 @@ mod tests {
     use super::*;
 
     /// Runs a test with a queue, a function that writes all of it, and the free space of the output. Returns the output.
-    fn written(format: Format, test: impl FnOnce(&Outlet, &mut dyn FnMut(), &Cell<usize>)) -> String {
-        let (outlet, space, text) = (Outlet::default(), Cell::new(usize::MAX), RefCell::new(Vec::new()));
+    fn written(format: Format, test: impl FnOnce(&OutputQueue, &mut dyn FnMut(), &Cell<usize>)) -> String {
+        let (outlet, space, text) = (OutputQueue::default(), Cell::new(usize::MAX), RefCell::new(Vec::new()));
         let write = |bytes: &[u8]| {
             let fitting = bytes.len().min(space.get());
             space.set(space.get() - fitting);

@@ -14,7 +14,7 @@ use super::durable::{Stored, Write};
 use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_floor};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, NO_HOLDER, Output, RecoverError, Refusal,
+    Change, ChangeError, GroupStatus, MemoryUse, MultiRaftConfig, NO_HOLDER, Output, RecoverError, Refusal,
     SliceConfig,
 };
 use roundtable_core::id::{NodeId, PartitionId, ReplicaId, Version};
@@ -24,7 +24,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_ring::{Division, Span};
-use roundtable_state_machine::{Answer, MemoryParts, Operation, Origin, Query, StateMachine, Watch};
+use roundtable_state_machine::{MemoryParts, Operation, Origin, Query, QueryResult, StateMachine, Watch};
 use roundtable_wire::raft::Quorum;
 use roundtable_wire::raft::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 
@@ -38,17 +38,17 @@ const SHRUNK_BYTES_PER_BEAT: usize = 1024 * 1024;
 
 /// All Raft groups of a node, without I/O, clock or hidden randomness.
 ///
-/// Call any of the inputs, then [`Driver::poll_output`] until it returns `None`; call
-/// [`Driver::handle_deadline`] when [`Driver::next_deadline`] has come.
+/// Call any of the inputs, then [`MultiRaft::poll_output`] until it returns `None`; call
+/// [`MultiRaft::handle_deadline`] when [`MultiRaft::next_deadline`] has come.
 #[derive(Debug)]
-pub struct Driver {
+pub struct MultiRaft {
     cx: GroupContext,
     groups: PartitionMap<Group>,
     /// Per partition, the highest id of a replica that was on this node and was deleted: late messages must not create
     /// it again.
     destroyed: VecMap<PartitionId, ReplicaId>,
     /// Replicas that lost data on the disk. They take no part in their groups; their leaders are told, and replace
-    /// them. What is left of them is kept for [`Driver::recover`].
+    /// them. What is left of them is kept for [`MultiRaft::recover`].
     damaged: VecMap<PartitionId, DamagedReplica>,
     /// Children that wait until their first state is on the disk.
     founding: BTreeMap<PartitionId, Group>,
@@ -57,7 +57,7 @@ pub struct Driver {
     had_leader: PartitionSet,
     /// When to go on with splits.
     split_at: Timestamp,
-    /// When to call [`Driver::save_commits`] next.
+    /// When to call [`MultiRaft::save_commits`] next.
     save_commits_at: Timestamp,
     /// Groups that this pass must handle.
     touched: PartitionSet,
@@ -65,16 +65,16 @@ pub struct Driver {
     ticking: PartitionSet,
     next_tick: Timestamp,
     ticks: usize,
-    /// See [`Driver::take_beat`].
+    /// See [`MultiRaft::take_beat`].
     beat_due: Option<Timestamp>,
-    /// Groups that had a pass since [`Driver::check_invariants`].
+    /// Groups that had a pass since [`MultiRaft::check_invariants`].
     unchecked: PartitionSet,
     check_budget: CheckBudget,
 }
 
-impl Driver {
+impl MultiRaft {
     /// The driver of node `me`, without any groups.
-    pub fn new(me: NodeId, config: DriverConfig, rng: StdRng, now: Timestamp) -> Self {
+    pub fn new(me: NodeId, config: MultiRaftConfig, rng: StdRng, now: Timestamp) -> Self {
         let next_tick = now + config.tick;
         Self {
             cx: GroupContext::new(me, config, rng, now),
@@ -104,7 +104,7 @@ impl Driver {
         self.create_at(Level::ONE, partitions, now);
     }
 
-    /// [`Driver::create`] for a swarm of this level.
+    /// [`MultiRaft::create`] for a swarm of this level.
     ///
     /// # Panics
     /// Never: Raft accepts the configuration of a first replica.
@@ -125,7 +125,7 @@ impl Driver {
         self.cx.division = Division::of(partitions, 0);
     }
 
-    /// Restores the replicas that this node had before it restarted. Damaged replicas take no part; [`Driver::damaged`]
+    /// Restores the replicas that this node had before it restarted. Damaged replicas take no part; [`MultiRaft::damaged`]
     /// lists them.
     pub fn restore(&mut self, partitions: u32, stored: Stored, now: Timestamp) {
         self.advance_to(now);
@@ -255,8 +255,8 @@ impl Driver {
         self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(partition, _)| partition).collect()
     }
 
-    /// Sets the wall clock, in milliseconds of Unix time. Call this before [`Driver::recover`] and
-    /// [`Driver::recover_empty`]: what they assign then exceeds what an earlier recovery assigned, even if nothing is
+    /// Sets the wall clock, in milliseconds of Unix time. Call this before [`MultiRaft::recover`] and
+    /// [`MultiRaft::recover_empty`]: what they assign then exceeds what an earlier recovery assigned, even if nothing is
     /// left of that one. Also before a client raises versions, which the wall clock limits.
     pub fn set_wall_clock(&mut self, unix_ms: u64) {
         self.cx.clock_floor = clock_floor(unix_ms);
@@ -280,7 +280,7 @@ impl Driver {
     }
 
     /// Another node knows that a partition has issued this version or token. Call it regularly with
-    /// [`Driver::issued`], too.
+    /// [`MultiRaft::issued`], too.
     pub fn note_issued(&mut self, highest: Version) {
         self.cx.issued = self.cx.issued.max(highest);
     }
@@ -367,7 +367,7 @@ impl Driver {
     /// term of the group.
     ///
     /// # Errors
-    /// If this node holds a replica that [`Driver::recover`] accepts, or one that is still receiving its state; nothing
+    /// If this node holds a replica that [`MultiRaft::recover`] accepts, or one that is still receiving its state; nothing
     /// was done.
     pub fn recover_empty(
         &mut self,
@@ -465,7 +465,7 @@ impl Driver {
         self.propose_in_turn(partition, request, origin, NO_HOLDER, operation, now);
     }
 
-    /// [`Driver::propose`] for a client that uses key leases: see [`Watch::Lease`]. `holder` is its id as a lease
+    /// [`MultiRaft::propose`] for a client that uses key leases: see [`Watch::Lease`]. `holder` is its id as a lease
     /// holder, or 0 for a plain write.
     pub fn propose_in_turn(
         &mut self,
@@ -488,7 +488,7 @@ impl Driver {
         self.groups.get(partition).is_some_and(|group| group.has_key_lease(holder))
     }
 
-    /// Proposes a level for a group that this node leads; the [`state`](Driver::state) shows when it has it. Every
+    /// Proposes a level for a group that this node leads; the [`state`](MultiRaft::state) shows when it has it. Every
     /// replica must be on a member of that level.
     pub fn raise_level(&mut self, partition: PartitionId, to: Level, now: Timestamp) {
         self.advance_to(now);
@@ -506,8 +506,13 @@ impl Driver {
         self.refuse_unless(served, request);
     }
 
-    /// [`Driver::read`] of keys, if it can be answered at once.
-    pub fn read_at_once(&mut self, partition: PartitionId, query: &Query, now: Timestamp) -> Option<Answer> {
+    /// [`MultiRaft::read`] of keys, if it can be answered at once.
+    pub fn read_at_once(
+        &mut self,
+        partition: PartitionId,
+        query: &Query,
+        now: Timestamp,
+    ) -> Option<QueryResult> {
         self.advance_to(now);
         let group = self.groups.get_mut(partition)?;
         if group.renew_leader_lease(&mut self.cx) {
@@ -525,7 +530,7 @@ impl Driver {
         self.refuse_unless(served, request);
     }
 
-    /// Whether this node's replica of a partition is damaged and [`Driver::read_stale`] can read the rest.
+    /// Whether this node's replica of a partition is damaged and [`MultiRaft::read_stale`] can read the rest.
     pub fn reads_damaged(&self, partition: PartitionId) -> bool {
         self.damaged.get(&partition).is_some_and(DamagedReplica::holds_state)
     }
@@ -538,7 +543,7 @@ impl Driver {
     }
 
     /// Answers as soon as the watched condition holds; linearizable from the first check on. Ends with an answer, with
-    /// a refusal when this node loses its leadership, or by [`Driver::cancel`].
+    /// a refusal when this node loses its leadership, or by [`MultiRaft::cancel`].
     pub fn wait(&mut self, partition: PartitionId, request: u64, watch: Watch, now: Timestamp) {
         self.advance_to(now);
         let served = self.with(partition, |group, cx| group.wait(request, watch, cx));
@@ -550,8 +555,8 @@ impl Driver {
         self.end_wait(request);
     }
 
-    /// [`Driver::cancel`] for a wait whose time is over. Returns its answer, if there is more to say than that.
-    pub fn end_wait(&mut self, request: u64) -> Option<Answer> {
+    /// [`MultiRaft::cancel`] for a wait whose time is over. Returns its answer, if there is more to say than that.
+    pub fn end_wait(&mut self, request: u64) -> Option<QueryResult> {
         self.groups.get_mut(self.cx.waits.remove(&request)?)?.cancel(request)
     }
 
@@ -707,7 +712,7 @@ impl Driver {
 
     /// Changes the members of a group that this node leads. `based_on` is the [`GroupStatus::config`] that the decision
     /// was based on; if another configuration is in force, the change is refused, so that concurrent decisions do not
-    /// mix. `Ok` does not mean that the change will happen: check [`Driver::group`].
+    /// mix. `Ok` does not mean that the change will happen: check [`MultiRaft::group`].
     ///
     /// # Errors
     /// Nothing was done; the error says why.
@@ -741,7 +746,7 @@ impl Driver {
         led.iter().filter(|partition| hand_over(partition)).count()
     }
 
-    /// When to call [`Driver::handle_deadline`] next.
+    /// When to call [`MultiRaft::handle_deadline`] next.
     pub fn next_deadline(&self) -> Timestamp {
         let of_groups = match self.cx.timers.first() {
             _ if self.groups.is_empty() && self.damaged.is_empty() => Timestamp::NEVER,
@@ -845,7 +850,7 @@ impl Driver {
         }
     }
 
-    /// If [`Driver::handle_deadline`] has just sent the heartbeats: when they were due.
+    /// If [`MultiRaft::handle_deadline`] has just sent the heartbeats: when they were due.
     pub fn take_beat(&mut self) -> Option<Timestamp> {
         self.beat_due.take()
     }
@@ -953,7 +958,7 @@ impl Driver {
         self.groups.get(partition)?.machine()
     }
 
-    /// The state that [`Driver::read_stale`] reads.
+    /// The state that [`MultiRaft::read_stale`] reads.
     pub fn stale_state(&self, partition: PartitionId) -> Option<&StateMachine> {
         self.state(partition).or_else(|| self.damaged.get(&partition)?.machine())
     }
@@ -963,7 +968,7 @@ impl Driver {
         self.cx.dropped
     }
 
-    /// Collects what is applied from now on, for [`Driver::take_observed`]. The caller then checks the invariants itself.
+    /// Collects what is applied from now on, for [`MultiRaft::take_observed`]. The caller then checks the invariants itself.
     #[cfg(any(test, feature = "testing"))]
     pub fn observe(&mut self) {
         self.cx.observed.on = true;

@@ -12,9 +12,9 @@ use super::lag;
 use super::may_stop::statuses;
 use super::missing::QuorumLoss;
 use super::peers::PeerHealth;
-use super::purpose::{Asked, Fact, Purpose};
 use super::replicas::Replicas;
 use super::rivals::diagnose;
+use super::scope::{Asked, Fact, HealthScope};
 use super::votes::SwarmVotes;
 use crate::handle::Client;
 use crate::layout::Layout;
@@ -31,9 +31,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 const KEPT_FOR: Duration = Duration::from_secs(5);
 
 /// The facts of a swarm, as one node and the members that it knows tell them. It gives the [verdict](Self::health) and the
-/// [problems](Self::problems). A fact that its [`Purpose`] leaves out is empty.
+/// [problems](Self::problems). A fact that its [`HealthScope`] leaves out is empty.
 #[derive(Debug)]
-pub struct Checkup {
+pub struct HealthReport {
     pub view: SwarmView,
     pub asked: Asked,
     /// Of the asked members that have answered.
@@ -63,7 +63,7 @@ pub struct Gathered {
     pub differences: Option<Differences>,
 }
 
-impl Checkup {
+impl HealthReport {
     /// A checkup without any request, from the answers of all members.
     pub fn of(view: SwarmView, statuses: Vec<NodeStatus>, layout: Layout, differences: Differences) -> Self {
         Self {
@@ -83,12 +83,17 @@ impl Checkup {
     }
 
     /// Asks the node whose view this is, and the members in it.
-    pub async fn look(client: &Client, view: SwarmView, purpose: Purpose) -> Self {
+    pub async fn look(client: &Client, view: SwarmView, purpose: HealthScope) -> Self {
         Self::complete(client, view, purpose, Gathered::default()).await
     }
 
     /// [`look`](Self::look), for a caller that has some of the facts.
-    pub async fn complete(client: &Client, mut view: SwarmView, purpose: Purpose, known: Gathered) -> Self {
+    pub async fn complete(
+        client: &Client,
+        mut view: SwarmView,
+        purpose: HealthScope,
+        known: Gathered,
+    ) -> Self {
         let Gathered { here, statuses, diagnosis, differences } = known;
         let asked = if statuses.is_some() { Asked::All } else { purpose.asks(&view) };
         let (mut statuses, without_data, layout, diagnosis) = tokio::join!(
@@ -105,7 +110,7 @@ impl Checkup {
         let all: Vec<_> = statuses.iter().chain(&without_data).collect();
         // A disk that refuses writes doesn't count anyway, and neither does a node that is to stop.
         let may_count = |status: &NodeStatus| {
-            !refuses_writes(status) && (purpose != Purpose::SafeStop || status.node != view.node)
+            !refuses_writes(status) && (purpose != HealthScope::SafeStop || status.node != view.node)
         };
         let running: Vec<_> = statuses.iter().map(|status| status.node).collect();
         let needs_blocks = purpose.needs(Fact::Blocks) && asked == Asked::All;
@@ -190,7 +195,7 @@ impl Checkup {
 /// Checkups for a display that is renewed each second. It asks only every few seconds for the facts that change rarely.
 #[derive(Debug)]
 pub struct RepeatedCheckup {
-    purpose: Purpose,
+    purpose: HealthScope,
     kept: Option<KeptFacts>,
 }
 
@@ -203,7 +208,7 @@ struct KeptFacts {
 }
 
 impl RepeatedCheckup {
-    pub fn new(purpose: Purpose) -> Self {
+    pub fn new(purpose: HealthScope) -> Self {
         Self { purpose, kept: None }
     }
 
@@ -213,7 +218,7 @@ impl RepeatedCheckup {
         client: &Client,
         view: SwarmView,
         statuses: Option<Vec<NodeStatus>>,
-    ) -> Checkup {
+    ) -> HealthReport {
         self.kept.take_if(|kept| kept.swarm != view.swarm || kept.until <= client.internal().now());
         let known = Gathered {
             here: Vec::new(),
@@ -221,7 +226,7 @@ impl RepeatedCheckup {
             diagnosis: self.kept.as_ref().map(|kept| kept.diagnosis.clone()),
             differences: self.kept.as_ref().map(|kept| kept.differences.clone()),
         };
-        let checkup = Checkup::complete(client, view, self.purpose, known).await;
+        let checkup = HealthReport::complete(client, view, self.purpose, known).await;
         self.kept.get_or_insert_with(|| KeptFacts {
             swarm: checkup.view.swarm,
             until: client.internal().now() + KEPT_FOR,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Data, DataError, SWARM_FILE, SwarmFile, or_full};
+use super::{DataError, NodeDirectory, SWARM_FILE, SwarmFile, or_full};
 use crate::Reach;
 use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
@@ -13,7 +13,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_net::Identity;
 use roundtable_storage::DataDir;
-use roundtable_wire::{Lineage, Rival, RivalKind};
+use roundtable_wire::{ConflictKind, Lineage, SwarmConflict};
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";
@@ -45,7 +45,7 @@ pub(crate) struct LastStart {
 
 /// The node of a data directory, running or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct KeptNode {
+pub struct DataDirInfo {
     /// Its swarm; `None`: the directory has no data.
     pub swarm: Option<SwarmId>,
     /// The secret of its swarm.
@@ -73,7 +73,7 @@ fn recorded(apart: &Path) -> String {
     std::path::absolute(apart).unwrap_or_else(|_| PathBuf::from(apart)).to_string_lossy().into_owned()
 }
 
-impl KeptNode {
+impl DataDirInfo {
     /// Whether the node last ran in this separate runtime directory, or with `None`, in a usual one.
     pub fn ran_in(&self, apart: Option<&Path>) -> bool {
         self.apart == apart.map(recorded)
@@ -143,7 +143,7 @@ impl KeptNode {
     }
 }
 
-impl Data {
+impl NodeDirectory {
     pub(crate) fn directory(&self) -> &DataDir {
         &self.dir
     }
@@ -196,13 +196,13 @@ impl Data {
     }
 
     /// The twin to which the node with this id has given way.
-    pub(crate) fn twin_of(&self, me: NodeId) -> Option<Rival> {
-        let twin: Rival = decode(&self.dir.load(TWIN_FILE).ok()??).ok()?;
-        (twin.kind == RivalKind::Twin(me)).then_some(twin)
+    pub(crate) fn twin_of(&self, me: NodeId) -> Option<SwarmConflict> {
+        let twin: SwarmConflict = decode(&self.dir.load(TWIN_FILE).ok()??).ok()?;
+        (twin.kind == ConflictKind::Twin(me)).then_some(twin)
     }
 
     /// Saves that the node has given way to a twin, or no longer does. Blocks for some milliseconds.
-    pub(crate) fn keep_twin(&self, twin: Option<Rival>) -> Result<(), FileError> {
+    pub(crate) fn keep_twin(&self, twin: Option<SwarmConflict>) -> Result<(), FileError> {
         self.keep_or_forget(TWIN_FILE, twin)
     }
 

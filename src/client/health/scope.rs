@@ -8,7 +8,7 @@ const JUDGES: usize = 3;
 
 /// What a checkup is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum HealthScope {
     Doctor,
     /// `service status`, and the end of `service install`.
     Service,
@@ -59,7 +59,7 @@ pub enum Asked {
     OwnNode,
 }
 
-impl Purpose {
+impl HealthScope {
     pub(super) fn needs(self, fact: Fact) -> bool {
         use Fact::{Blocks, Dials, Differences, Hangs, Lag, Peers, Rivals, WithoutData};
         let left_out: &[Fact] = match self {
@@ -104,11 +104,11 @@ pub fn is_small(view: &SwarmView) -> bool {
 fn in_a_large_swarm_three_members_judge_for_the_metrics_and_none_for_up() {
     use crate::report::testing::{member, node, view};
 
-    let asking_all = |members, purpose: Purpose| {
+    let asking_all = |members, purpose: HealthScope| {
         let of = |own| SwarmView { node: node(own), members: (1..=members).map(member).collect(), ..view(1) };
         (1..=members).filter(|own| purpose.asks(&of(*own)) == Asked::All).count()
     };
-    let purposes = [Purpose::Up, Purpose::Metrics, Purpose::Members];
+    let purposes = [HealthScope::Up, HealthScope::Metrics, HealthScope::Members];
     assert_eq!(purposes.map(|purpose| asking_all(16, purpose)), [16, 16, 16]);
     assert_eq!(purposes.map(|purpose| asking_all(17, purpose)), [0, 3, 17]);
 }
