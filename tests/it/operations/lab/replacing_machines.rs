@@ -2,7 +2,7 @@
 
 use crate::fixtures::lab::{LIMIT, Lab, operator, within};
 
-const OPERATIONS: &str = include_str!("../../../../src/docs/operations.md");
+const UPGRADING: &str = include_str!("../../../../src/docs/upgrading.md");
 const SMALL: [&str; 4] = ["--lan", "--open", "--partitions", "4"];
 
 impl Lab {
@@ -13,7 +13,7 @@ impl Lab {
 
     /// Types each line of a recipe on the machine that its comment names.
     fn follow_recipe(&mut self, title: &str) {
-        let (_, text) = OPERATIONS.split_once(&format!("**{title}.**")).expect("the recipe");
+        let (_, text) = UPGRADING.split_once(&format!("### {title}\n")).expect("the recipe");
         let block = text.split("```").nth(1).expect("its commands");
         let number = |name: &str| name.trim_start_matches("db").parse::<usize>().expect("a machine") - 1;
         for line in block.replace("@ticket", &format!("@{}", self.file("ticket").display())).lines().skip(1) {
