@@ -1,5 +1,5 @@
-//! The procedures of `operations.md` and `troubleshooting.md`, on five nodes of which none holds everything. Those that
-//! replace or remove nodes are in `replacing_machines.rs`.
+//! The procedures of `operations.md`, `backup.md` and `swarms.md`, on five nodes of which none holds
+//! everything. The procedures of `upgrading.md` that replace or remove nodes are in `replacing_machines.rs`.
 
 use std::fs;
 use std::ops::Range;
