@@ -107,7 +107,6 @@ impl Reader {
         assert!(said.contains("nothing is lost"), "{said}");
         assert!(said.ends_with("\"Quick start\" in README.md.\nsucceeded\n"), "{said}");
         assert_eq!(test, "cargo test");
-        self.text.block("text");
     }
 
     fn quick_start(&mut self) {
@@ -149,15 +148,15 @@ impl Reader {
         Some(())
     }
 
-    /// README sends its reader to another chapter for this.
+    /// The first example of the chapter on jobs, on the machines that README has set up.
     fn script(&mut self) {
-        let chapter = include_str!("../../../../src/docs/usage.md");
-        let mut usage = Text(chapter.split_once("## Your script on all machines").unwrap().1);
-        let offer = usage.reads("roundtable up --weight 0 --in-memory --program 'sum=cksum {}'");
+        let chapter = include_str!("../../../../src/docs/jobs.md");
+        let mut jobs = Text(chapter.split_once("## Your script on all machines").unwrap().1);
+        let offer = jobs.reads("roundtable up --weight 0 --in-memory --program 'sum=cksum {}'");
         for host in 0..3 {
             self.opens(host, offer, "joined the swarm");
         }
-        let run = usage.reads("ls /bin/*sh | roundtable job run sum --input -");
+        let run = jobs.reads("ls /bin/*sh | roundtable job run sum --input -");
         within(LIMIT, "the new nodes are members without data", || {
             let view =
                 serde_json::from_str::<Value>(&self.types(0, "roundtable members --format json")).ok()?;
@@ -256,6 +255,8 @@ fn readme_works_from_top_to_bottom() {
     reader.script();
     reader.other_languages();
     reader.rust();
+    reader.text.reads("## How it works");
+    reader.text.block("text");
     reader.text.has_no_more_blocks();
     reader.chat_on_three_machines();
     reader.ends_every_terminal_and_reboots();
