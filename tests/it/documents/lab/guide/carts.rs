@@ -23,7 +23,7 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Connection::builder().connect().await?.client();
-    let client: Client = client.with_deadline(Duration::from_secs(30)).into();
+    let client = client.with_deadline(Duration::from_secs(30));
     let pool = client.shards("carts");
     match &std::env::args().collect::<Vec<_>>()[1..] {
         [verb, host, ..] if verb == "serve" => {

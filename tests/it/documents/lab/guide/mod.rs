@@ -224,22 +224,20 @@ impl Reader {
         assert_eq!((said.matches("sending").count(), said.matches("sent by").count()), (1, 2), "{said}");
     }
 
-    /// Waits until the load balancer has loaded a list of so many servers.
+    /// Waits until the load balancer's file lists this many servers.
     fn balances(&self, servers: usize) {
-        let loaded = || fs::read_to_string(self.home(OAK).join("loaded")).ok();
-        within(LIMIT, "nginx has the list", || loaded().filter(|it| it.matches(":8000;").count() == servers));
+        let list = || fs::read_to_string(self.home(OAK).join("shop.conf")).ok();
+        within(LIMIT, "the list is current", || list().filter(|it| it.matches(":8000;").count() == servers));
     }
 
     fn servers(&mut self) {
         self.follows();
         let script = self.text.block("sh");
         self.saves(OAK, "balance.sh", script);
-        self.saves(OAK, "../nginx", "#!/bin/sh\ncp shop.conf loaded");
         self.follows();
         self.balances(3);
         let script = self.text.block("sh");
         self.saves(ASH, "banner.sh", script);
-        self.types(ASH, "touch shop.conf");
         self.follows();
         let change = self.text.block("text");
         self.last_terminal_shows(change);
