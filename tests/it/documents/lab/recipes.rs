@@ -7,8 +7,8 @@ use crate::fixtures::lab::process::Process;
 use crate::fixtures::lab::script::one_node;
 use crate::fixtures::lab::{LIMIT, Lab, binary, within};
 
-const USAGE: &str = include_str!("../../../../src/docs/usage.md");
-const TROUBLESHOOTING: &str = include_str!("../../../../src/docs/troubleshooting.md");
+const KEYS: &str = include_str!("../../../../src/docs/keys.md");
+const LOCKS: &str = include_str!("../../../../src/docs/locks.md");
 
 /// The first block of shell commands after these words, as a line that finds `roundtable`.
 fn recipe(chapter: &str, words: &str) -> String {
@@ -30,7 +30,7 @@ fn lab_with(script: &str, text: &str) -> Lab {
 #[ignore = "slow"]
 fn a_server_is_registered_only_while_it_is_healthy() {
     let lab = lab_with("healthy.sh", "echo checked >&2; test -e listens");
-    let mut beside = lab.start_script(0, "beside", &recipe(USAGE, "**To register a server only"));
+    let mut beside = lab.start_script(0, "beside", &recipe(KEYS, "To register a server only"));
     let is_registered = || lab.cli(0, &["get", "web/oak"]).out == "oak:8000";
     beside.says("checked", LIMIT);
     assert!(!is_registered());
@@ -56,7 +56,7 @@ const HANGS: &str = "echo $$ >pid; echo hanging; exec sleep 600";
 #[ignore = "slow"]
 fn a_time_limit_ends_a_holder_that_hangs() {
     let lab = lab_with("nightly.sh", HANGS);
-    let limited = recipe(TROUBLESHOOTING, "**To prevent a hang**").replace("2h", "5s");
+    let limited = recipe(LOCKS, "To prevent a hang").replace("2h", "5s");
     let [mut holder, mut waiter] = holder_and_waiter(&lab, &limited);
     assert_eq!([holder.ended(LIMIT).code(), waiter.ended(LIMIT).code()], [Some(124), Some(0)]);
 }
@@ -70,6 +70,6 @@ fn a_revoked_ticket_ends_a_holder_that_hangs_before_the_next_one_begins() {
         holder_and_waiter(&lab, r#"exec "$0" lock nightly --server @elm -- ./nightly.sh"#);
     let listed = lab.script(0, r#""$0" ticket --list"#);
     let id = listed.lines().find(|line| line.contains("elm")).and_then(|line| line.split_whitespace().next());
-    lab.script(0, &recipe(TROUBLESHOOTING, "**If the holder hangs on").replace("ID", id.expect(&listed)));
+    lab.script(0, &recipe(LOCKS, "revoke that ticket").replace("ID", id.expect(&listed)));
     assert_eq!([holder.ended(LIMIT).code(), waiter.ended(LIMIT).code()], [Some(9), Some(0)]);
 }
