@@ -165,9 +165,9 @@ async fn a_caller_decides_nothing_but_the_record() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_two_lines_of_the_manual_work() {
     let (offer, run) = ("sum=cksum {}", "job run sum --input -");
-    let (readme, usage) = (include_str!("../../../README.md"), include_str!("../../../src/docs/usage.md"));
+    let jobs = include_str!("../../../src/docs/jobs.md");
     let offering = format!("--in-memory --program '{offer}'`");
-    assert!(readme.contains(&offering) && usage.contains(&offering) && usage.contains(&format!("{run}`")));
+    assert!(jobs.contains(&offering) && jobs.contains(&format!("{run}`")));
     let desk = machine();
     let _node = up(&desk, "node", "", &[offer]).await;
     desk.save("list", "/bin/sh\n/bin/ls\n");
