@@ -10,7 +10,16 @@ use crate::fixtures::program::has;
 
 const HTTP: &str = include_str!("../../../../src/docs/http.md");
 const MONITORING: &str = include_str!("../../../../src/docs/monitoring.md");
-const USAGE: &str = include_str!("../../../../src/docs/usage.md");
+/// The pages whose examples need only a swarm and the [`files`].
+const TASK_PAGES: [&str; 7] = [
+    include_str!("../../../../src/docs/usage.md"),
+    include_str!("../../../../src/docs/keys.md"),
+    include_str!("../../../../src/docs/locks.md"),
+    include_str!("../../../../src/docs/datasets.md"),
+    include_str!("../../../../src/docs/jobs.md"),
+    include_str!("../../../../src/docs/scripting.md"),
+    include_str!("../../../../src/docs/backup.md"),
+];
 
 /// The commands of each `console` block.
 fn blocks(text: &'static str) -> Vec<Vec<Example>> {
@@ -30,7 +39,7 @@ fn files(lab: &Lab) -> PathBuf {
     };
     fs::write(directory.join("picture.png"), b"\x89PNG\r\n\x1a\n").expect("a file");
     fs::write(directory.join("big.log"), records(" ")).expect("a file");
-    fs::write(directory.join("big.csv"), records(",")).expect("a file");
+    fs::write(directory.join("big.csv"), format!("method,time,page\n{}", records(","))).expect("a file");
     for (name, says) in [("backup.sh", "backup done"), ("crunch", "crunched"), ("scheduler", "scheduled")] {
         let script = directory.join(name);
         fs::write(&script, format!("#!/bin/sh\necho {says}\n")).expect("a file");
@@ -90,13 +99,16 @@ fn status_has_the_fields_that_the_monitoring_chapter_names() {
 
 #[test]
 #[ignore = "slow"]
-fn the_examples_of_the_usage_chapter_work() {
-    let mut lab = Lab::this_machine();
-    lab.up_all(0..3, &[]);
-    lab.settled();
-    let home = files(&lab);
-    for block in blocks(USAGE) {
-        lab.follow(&home, &[], &block);
+fn the_examples_of_the_task_pages_work() {
+    // A reader may start on any page, so each page gets a new swarm.
+    for page in TASK_PAGES.map(blocks).into_iter().filter(|page| !page.is_empty()) {
+        let mut lab = Lab::this_machine();
+        lab.up_all(0..3, &[]);
+        lab.settled();
+        let home = files(&lab);
+        for block in page {
+            lab.follow(&home, &[], &block);
+        }
     }
 }
 
