@@ -15,7 +15,7 @@ PANEL = BARS + 90
 
 
 def rows():
-    """Name, puts and gets per second of each system."""
+    """Name, puts and gets per second, and the larger spread of each system."""
     lines = iter((DOCS / "comparison.md").read_text().splitlines())
     next(line for line in lines if line.startswith(TABLE))
     next(lines)
@@ -23,11 +23,11 @@ def rows():
         if not line.startswith("|"):
             return
         cells = [cell.strip(" *") for cell in line.strip("|").split("|")]
-        yield cells[0].replace("`", "").replace("**", ""), cells[1], cells[3]
+        yield cells[0].replace("`", "").replace("**", ""), cells[1], cells[3], max(float(cells[2]), float(cells[4]))
 
 
 def draw(systems):
-    width, height = NAMES + 2 * PANEL, TOP + ROW * len(systems) + 8
+    width, height = NAMES + 2 * PANEL, TOP + ROW * (len(systems) + 1) + 8
     svg = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}">',
         "<title>Puts and gets per second of Roundtable and other systems</title>",
@@ -48,6 +48,9 @@ def draw(systems):
                 svg.append(f'<text class="{ours}" x="{left - 12}" y="{y + 14}" text-anchor="end">{html.escape(name)}</text>')
             svg.append(f'<rect class="b {ours}" x="{left}" y="{y}" width="{length}" height="18" rx="2"/>')
             svg.append(f'<text class="{ours}" x="{left + length + 6}" y="{y + 14}">{values[panel]}</text>')
+    spread = max(system[3] for system in systems)
+    note = f"Medians of three rounds. Rounds differed by up to {spread - 1:.0%}, so small differences mean nothing."
+    svg.append(f'<text x="{NAMES}" y="{height - 12}">{note}</text>')
     return "\n".join([*svg, "</svg>\n"])
 
 
