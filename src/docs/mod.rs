@@ -1,31 +1,60 @@
-//! How to use Roundtable and how it works, in chapters. No code.
+//! The manual: how to use Roundtable, and how it works. These modules contain no code.
 //!
-//! - [`guide`]: from three empty machines to a restored backup, one task at a time;
-//! - [`usage`]: keys, locks, datasets and jobs, from the shell and from Rust;
-//! - [`redis`]: any language, through a Redis client; which commands there are;
-//! - [`queues`]: job queues on lists, sets, sorted sets and streams;
-//! - [`shards`]: one process owns each room, device or cart, and gets its requests;
-//! - [`http`]: the live page, health, metrics, and keys for any program that speaks HTTP;
-//! - [`deployment`]: nodes on one machine, on a network, as a service and in containers; how many, and how large;
-//! - [`windows`]: installing there, PowerShell, and what else differs;
-//! - [`security`]: rights, shutting a machine out, and what an attacker can do;
-//! - [`upgrading`]: restarting, upgrading and removing nodes while clients use the swarm;
-//! - [`monitoring`]: health checks, what to alert on, and logs;
-//! - [`operations`]: what happens when something fails, and what to do then;
-//! - [`troubleshooting`]: error messages, their causes, and what to do;
-//! - [`architecture`]: the ring and its Raft groups, and the path of a write, a read, a lock, a dataset and a job;
-//! - [`consistency`]: what reads, writes and locks guarantee, and why;
-//! - [`transactions`]: the protocol that changes keys of several partitions at once, and why it is safe;
-//! - [`protocol`]: the wire format;
-//! - [`limits`]: the largest key, value, transaction, lease and so on;
-//! - [`storage`]: the data directory, and what a crash or a damaged disk does to it;
-//! - [`programs`]: WebAssembly programs, their interface and their limits;
-//! - [`testing`]: the simulator, the lab, and which test checks which guarantee;
-//! - [`performance`]: how costs grow, and how long clients wait;
-//! - [`comparison`]: speed, memory and failover beside etcd, Redis, ZooKeeper and NATS;
+//! **Learn**
+//!
+//! - [`guide`]: set up three machines for a web shop, step by step.
+//! - [`usage`]: a short tour, the Rust library, the chat, and the names and labels of nodes.
 //! - [`glossary`]: what Roundtable's terms mean.
+//!
+//! **Use the features**
+//!
+//! - [`keys`]: store, list and watch values, register services, and publish messages.
+//! - [`locks`]: run a command on one machine at a time, and use fencing tokens.
+//! - [`datasets`]: store, distribute and sort large files.
+//! - [`jobs`]: run a program or a script on all machines.
+//! - [`programs`]: write the program of a job in WebAssembly.
+//! - [`shards`]: give each room, device or cart one owner.
+//!
+//! **Connect your programs**
+//!
+//! - [`scripting`]: exit codes, variables, output files and signals.
+//! - [`redis`]: use a Redis client, and see which commands work.
+//! - [`queues`]: run Celery, Sidekiq, RQ or BullMQ.
+//! - [`http`]: use keys, locks and datasets over HTTP.
+//!
+//! **Know what to expect**
+//!
+//! - [`consistency`]: what reads, writes and locks guarantee.
+//! - [`limits`]: the largest key, value, transaction, lease and so on.
+//! - [`performance`]: what a node costs, and how costs grow.
+//! - [`comparison`]: speed, memory and failover, compared with Redis, etcd, ZooKeeper and NATS.
+//!
+//! **Set up a swarm**
+//!
+//! - [`deployment`]: build the program, and run it as a service or in containers.
+//! - [`sizing`]: how many nodes you need, and how much memory and disk space.
+//! - [`swarms`]: which swarm a command uses, and when a node creates one.
+//! - [`security`]: rights, TLS, shutting a machine out, and what an attacker can do.
+//! - [`windows`]: what differs on Windows.
+//!
+//! **Keep it running**
+//!
+//! - [`monitoring`]: health checks, alerts and logs.
+//! - [`backup`]: back up, restore, export and import.
+//! - [`upgrading`]: upgrade, restart, replace and remove nodes.
+//! - [`operations`]: what happens when something fails, and how to recover.
+//! - [`troubleshooting`]: look up an error message.
+//!
+//! **Study the internals**
+//!
+//! - [`architecture`]: the crates, and the path of a request through them.
+//! - [`safety`]: why the guarantees hold.
+//! - [`transactions`]: how a transaction commits in several partitions.
+//! - [`storage`]: the data directory, and what a crash or a damaged disk does to it.
+//! - [`protocol`]: the wire format.
+//! - [`testing`]: the simulator, the lab, and what is not tested.
 
-/// A chapter. It links to others by reference, `[text][consistency]`, and defines these links at its end for the
+/// A chapter. It links to others by reference, `[text][locks#leases]`, and defines these links at its end for the
 /// repository's web page. Markdown takes the first definition of a link, so in rustdoc those of `links.md` win.
 macro_rules! chapter {
     ($name:ident, $text:literal) => {
@@ -37,26 +66,35 @@ macro_rules! chapter {
 
 chapter!(guide, "guide.md");
 chapter!(usage, "usage.md");
+chapter!(glossary, "glossary.md");
+chapter!(keys, "keys.md");
+chapter!(locks, "locks.md");
+chapter!(datasets, "datasets.md");
+chapter!(jobs, "jobs.md");
+chapter!(programs, "programs.md");
+chapter!(shards, "shards.md");
+chapter!(scripting, "scripting.md");
 chapter!(redis, "redis.md");
 chapter!(queues, "queues.md");
-chapter!(shards, "shards.md");
 chapter!(http, "http.md");
+chapter!(consistency, "consistency.md");
+chapter!(limits, "limits.md");
 chapter!(deployment, "deployment.md");
-chapter!(windows, "windows.md");
+chapter!(sizing, "sizing.md");
+chapter!(swarms, "swarms.md");
 chapter!(security, "security.md");
-chapter!(upgrading, "upgrading.md");
+chapter!(windows, "windows.md");
 chapter!(monitoring, "monitoring.md");
+chapter!(backup, "backup.md");
+chapter!(upgrading, "upgrading.md");
 chapter!(operations, "operations.md");
 chapter!(troubleshooting, "troubleshooting.md");
 chapter!(architecture, "architecture.md");
-chapter!(consistency, "consistency.md");
+chapter!(safety, "safety.md");
 chapter!(transactions, "transactions.md");
-chapter!(protocol, "protocol.md");
-chapter!(limits, "limits.md");
 chapter!(storage, "storage.md");
-chapter!(programs, "programs.md");
+chapter!(protocol, "protocol.md");
 chapter!(testing, "testing.md");
-chapter!(glossary, "glossary.md");
 
 // With their charts, which the web page links to.
 #[doc = include_str!("links.md")]
@@ -85,24 +123,73 @@ mod tests {
     /// The folders whose modules define limits.
     const WITH_LIMITS: [&str; 6] = ["core", "core/batch", "client", "ports", "net", "node"];
 
-    /// rustdoc checks the links of `links.md`; these are the web page's.
+    /// A chapter defines its links for the web page, and `links.md` for rustdoc, which checks no anchors.
     #[test]
     fn links_between_chapters_are_defined() {
-        let folder = src().join("docs");
-        for file in fs::read_dir(&folder).unwrap() {
+        let for_rustdoc = include_str!("links.md");
+        for file in fs::read_dir(src().join("docs")).unwrap() {
             let path = file.unwrap().path();
             if path.extension().is_none_or(|extension| extension != "md") || path.ends_with("links.md") {
                 continue;
             }
+            let name = path.file_name().unwrap().to_str().unwrap();
             let text = fs::read_to_string(&path).unwrap();
-            assert!(!text.contains(".md)"), "{}: rustdoc needs `[text][chapter]`", path.display());
+            assert!(!text.contains(".md)"), "{name}: rustdoc needs `[text][chapter]`");
             for label in text.split("][").skip(1).filter_map(|rest| rest.split(']').next()) {
-                let definition = format!("[{label}]: ");
-                let target = text.lines().find_map(|line| line.strip_prefix(&definition));
-                let target = target.unwrap_or_else(|| panic!("{}: no link {label}", path.display()));
-                assert!(folder.join(target).exists(), "{}: no file {target}", path.display());
+                let target = definition(&text, label).unwrap_or_else(|| panic!("{name}: no link {label}"));
+                check_link(name, target);
+                let item = definition(for_rustdoc, label).unwrap_or_else(|| panic!("links.md lacks {label}"));
+                if target.contains(".md") {
+                    assert_eq!(item, format!("crate::docs::{}", target.replace(".md", "")), "{name}");
+                }
+            }
+            for anchor in text.split("](#").skip(1).filter_map(|rest| rest.split(')').next()) {
+                check_link(name, &format!("{name}#{anchor}"));
             }
         }
+    }
+
+    #[test]
+    fn links_into_the_manual_lead_to_its_headings() {
+        for name in ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"] {
+            let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap();
+            for target in text.split("](src/docs/").skip(1).filter_map(|rest| rest.split(')').next()) {
+                check_link(name, target);
+            }
+        }
+    }
+
+    /// The target in the line `[label]: target`.
+    fn definition<'a>(text: &'a str, label: &str) -> Option<&'a str> {
+        let start = format!("[{label}]: ");
+        text.lines().find_map(|line| line.strip_prefix(start.as_str()))
+    }
+
+    /// Checks that a target such as `locks.md#leases` names a file of the manual, and one of its headings.
+    fn check_link(source: &str, target: &str) {
+        let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+        let path = src().join("docs").join(file);
+        assert!(path.exists(), "{source}: no file {file}");
+        if !anchor.is_empty() {
+            let known = anchors(&fs::read_to_string(&path).unwrap());
+            assert!(known.iter().any(|it| it == anchor), "{source}: no heading for {target}");
+        }
+    }
+
+    /// The anchors that GitHub gives to the headings outside code blocks.
+    fn anchors(text: &str) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut in_code = false;
+        for line in text.lines() {
+            if line.starts_with("```") {
+                in_code = !in_code;
+            } else if !in_code && line.starts_with('#') {
+                let mut title = line.trim_start_matches('#').trim().to_lowercase();
+                title.retain(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+                found.push(title.replace(' ', "-"));
+            }
+        }
+        found
     }
 
     /// `benches/speed.py` draws it.
@@ -188,14 +275,16 @@ mod tests {
         }
     }
 
-    /// The first column of its tables quotes what the program prints.
+    /// Its block quotes, and the first column of its tables, have what the program prints.
     #[test]
     fn messages_are_as_the_troubleshooting_chapter_quotes_them() {
         let sources = text_of(&src()).replace("\\\n", "");
         let sources = sources.split_whitespace().collect::<Vec<_>>().join(" ");
-        let rows = include_str!("troubleshooting.md").lines().filter_map(|line| line.strip_prefix("| "));
-        let messages = rows.filter_map(|row| row.split(" | ").next()).filter(|first| first.starts_with('`'));
-        for message in messages.flat_map(|first| first.split('`').skip(1).step_by(2)) {
+        let text = include_str!("troubleshooting.md");
+        let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
+        let cells = rows.filter_map(|row| row.split(" | ").next()).filter(|first| first.starts_with('`'));
+        let quotes = text.lines().filter_map(|line| line.strip_prefix("> "));
+        for message in cells.chain(quotes).flat_map(|part| part.split('`').skip(1).step_by(2)) {
             assert!(sources.contains(message), "nothing prints `{message}`");
         }
     }
