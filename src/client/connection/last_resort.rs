@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use super::{ClientInbound, new_client};
 use crate::handle::InternalClient;
-use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_net::{Identity, Net, NetConfig, Role};
 use roundtable_state_machine::Operation;

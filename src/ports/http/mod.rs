@@ -74,7 +74,6 @@ use roundtable_client::Client;
 use roundtable_client::internal::{ChangeFeeds, ListBudget};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::time::Clock;
-use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
 use roundtable_net::tcp;
 use roundtable_net::{Accounts, ClientPort, LinkBudget};

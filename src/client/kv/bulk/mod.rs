@@ -17,7 +17,6 @@ pub use tally::{BulkError, keep_failure, shortened};
 
 use crate::handle::into_bytes::{IntoBytes, IntoPair, bytes_of};
 use crate::handle::{Client, Error, ttl_ms};
-use roundtable_net::Rpc;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_state_machine::Operation;
 use roundtable_state_machine::logged::Change;
