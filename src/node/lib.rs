@@ -15,12 +15,10 @@ mod start;
 // The task that drives the protocol with a clock, randomness, a disk and the links.
 mod runtime;
 
-// Requests on their way to the protocol.
-
 // What a member serves beside its partitions: blocks, jobs, channels, shards and invitations.
 mod services;
 
-// The node's disk, memory, addresses and counters.
+// The node's directory, memory and addresses.
 mod data;
 mod machine;
 
@@ -46,7 +44,7 @@ pub use {
 pub mod internal {
     /// The user's state directory.
     pub mod account {
-        pub use crate::machine::account::*;
+        pub use crate::data::account::*;
     }
     pub use crate::data::DataDirInfo;
     pub use crate::machine::id as machine_id;

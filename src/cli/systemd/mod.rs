@@ -21,10 +21,11 @@ use crate::os;
 use crate::os::places::{OF_PACKAGE, RUN, SYSTEM_UNITS};
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::visible;
+use crate::output::render::{note, visible};
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
+use roundtable_net::rendezvous::swarms_here;
 use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_node::Reach;
 use roundtable_node::internal::{DataDirInfo, machine_id};
@@ -108,6 +109,26 @@ pub(crate) fn remove_files(directory: &Path) -> io::Result<()> {
 }
 
 impl Record {
+    /// Whether a node of the service's swarm runs on this machine.
+    pub(crate) fn is_in_swarm(&self) -> bool {
+        let running = swarms_here(self.option("runtime-dir").map(Path::new), &self.name);
+        running.iter().any(|swarm| self.swarm.is_none_or(|ours| ours == *swarm))
+    }
+
+    /// Says what becomes of the service, after a node on this machine has stopped or left.
+    pub(crate) fn note_restart(mut self, end: Option<End>) {
+        // The node may not have saved its end yet.
+        self.end = self.end.or(end.filter(|_| !self.has_older_unit()));
+        if !self.is_in_swarm() {
+            note(&self.obstacle().unwrap_or_else(|| {
+                format!(
+                    "your service starts its node again at the next boot, or now with `{}`",
+                    self.command("restart")
+                )
+            }));
+        }
+    }
+
     /// The service whose node is in a swarm of this name. Fails if the record of the unit for that name is damaged.
     pub(crate) fn find(swarm: &str, runtime_dir: Option<&Path>) -> Result<Option<Self>, Failure> {
         directory(&unit::name(swarm)).filter(|it| is_ours(it)).map(|it| Self::read(&it)).transpose()?;

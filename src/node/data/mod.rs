@@ -12,6 +12,7 @@
 //! old one if it restarts before that. What may be a last copy is never deleted: it is renamed, and a warning says
 //! so.
 
+pub(crate) mod account;
 mod closing;
 mod former;
 mod info;

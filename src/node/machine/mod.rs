@@ -6,7 +6,6 @@
 //!
 //! **A container is usually for one node.** Of a limit that it shares with no other process, a node uses up to twice as much.
 
-pub(crate) mod account;
 pub(crate) mod ending;
 pub(crate) mod reach;
 

@@ -18,7 +18,7 @@ use rand::seq::IndexedRandom;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::machine::account::without_tests;
+use crate::data::account::without_tests;
 use crate::runtime::NodeSignals;
 use crate::runtime::inbox::Input;
 use roundtable_client::report;

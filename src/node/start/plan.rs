@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::directory::{Directory, warn_unless_private};
 use super::secret::ChosenSecret;
 use super::steps::Start;
-use crate::machine::account::{data_directories, without_tests};
+use crate::data::account::{data_directories, without_tests};
 use crate::machine::reach::{Reach, is_on_network};
 use crate::services::Programs;
 use roundtable_client::StartError;

@@ -117,7 +117,9 @@ impl Command for Leave {
         }
         output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
         if session.local_nodes().contains(&node) {
-            crate::commands::service::note_restart(target, Some(End::Left));
+            if let Some(service) = target.service() {
+                service.note_restart(Some(End::Left));
+            }
             swarm.inspect(|view| target.known().give_up(&view.name, Some(view.swarm)));
         }
         Ok(())

@@ -112,7 +112,9 @@ impl Command for Stop {
             || EventJson::Stopped.json_about(node),
         )?;
         if session.local_nodes().contains(&node) {
-            crate::commands::service::note_restart(target, None);
+            if let Some(service) = target.service() {
+                service.note_restart(None);
+            }
         }
         Ok(())
     }

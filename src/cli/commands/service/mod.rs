@@ -28,7 +28,6 @@ use install::Install;
 use manager::Manager;
 use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_client::health::may_stop::MayStop;
-use roundtable_net::rendezvous::swarms_here;
 
 /// How long `install` waits for the node to be in a swarm. With `--expect`, that may take until the last machine is set up.
 const READY_LIMIT: Duration = Duration::from_secs(10);
@@ -223,7 +222,7 @@ impl NodeService {
         let record = self.record()?.ok_or_else(|| self.not_installed())?;
         let runs = self.control("is-active").is_ok();
         let obstacle = record.obstacle();
-        let is_ready = runs && obstacle.is_none() && is_in_swarm(&record);
+        let is_ready = runs && obstacle.is_none() && record.is_in_swarm();
         let health = self.status_line().filter(|_| obstacle.is_none());
         let (problems, verdict) = if is_ready {
             let found = problems::in_swarm(&record, Duration::ZERO).await;
@@ -280,11 +279,6 @@ impl NodeService {
     }
 }
 
-fn is_in_swarm(record: &Record) -> bool {
-    let running = swarms_here(record.option("runtime-dir").map(Path::new), &record.name);
-    running.iter().any(|swarm| record.swarm.is_none_or(|ours| ours == *swarm))
-}
-
 /// Whether the node has opened the ports for clients that its options name.
 fn has_ports(record: &Record) -> bool {
     let serves = record.home().map_or_default(SavedSettings::read).serves;
@@ -295,19 +289,4 @@ fn has_ports(record: &Record) -> bool {
 
 fn state(is_ready: bool) -> &'static str {
     if is_ready { "the node runs in its swarm" } else { "the node has no swarm yet, keeps looking" }
-}
-
-/// Says what becomes of this machine's service, after a node here has stopped or left.
-pub(crate) fn note_restart(target: &Target, end: Option<End>) {
-    let Some(mut record) = target.service() else { return };
-    // The node may not have saved its end yet.
-    record.end = record.end.or(end.filter(|_| !record.has_older_unit()));
-    if !is_in_swarm(&record) {
-        note(&record.obstacle().unwrap_or_else(|| {
-            format!(
-                "your service starts its node again at the next boot, or now with `{}`",
-                record.command("restart")
-            )
-        }));
-    }
 }
