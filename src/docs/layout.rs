@@ -5,7 +5,23 @@ use std::path::{Path, PathBuf};
 
 use super::tests::{files, is_for_tests, src, table};
 
-const CRATES: [&str; 6] = ["core", "net", "client", "ports", "node", "cli"];
+/// The folders whose modules have layers.
+const LAYERED: [&str; 6] = ["cli", "cli/commands", "node", "ports", "client", "net"];
+
+/// The names in backticks.
+fn names(cell: &str) -> Vec<&str> {
+    cell.split('`').skip(1).step_by(2).collect()
+}
+
+/// The folder of each crate, with the crates that it may use.
+fn crates() -> Vec<(&'static str, Vec<&'static str>)> {
+    let rows = table(include_str!("architecture.md"), "| crate |");
+    rows.iter().map(|row| (names(row[0])[0], names(row[2]))).collect()
+}
+
+fn crate_folders() -> Vec<PathBuf> {
+    crates().iter().map(|(name, _)| src().join(name)).collect()
+}
 
 /// The path of a file's module, from the folder of its crate on.
 fn module_of(file: &Path) -> Vec<String> {
@@ -69,10 +85,9 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 #[test]
 fn modules_use_only_the_layers_below_them() {
     let mut faults = Vec::new();
-    for folder in CRATES.into_iter().chain(["cli/commands", "core/batch"]) {
+    for folder in LAYERED {
         let rows = table(include_str!("architecture.md"), &format!("| modules of `{folder}` |"));
-        let layers: Vec<Vec<&str>> =
-            rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
+        let layers: Vec<Vec<&str>> = rows.iter().map(|row| names(row[0])).collect();
         let layer_of = |name: &str| layers.iter().position(|layer| layer.contains(&name));
         let (root, mut unseen) = (module_of(&src().join(folder)), layers.concat());
         for file in files(&src().join(folder)).into_iter().filter(|file| !is_for_tests(file)) {
@@ -97,23 +112,53 @@ fn modules_use_only_the_layers_below_them() {
 
 #[test]
 fn no_folder_is_named_as_its_parent_or_as_a_crate() {
-    let mut parents = CRATES.map(|member| src().join(member)).to_vec();
+    let (crates, mut parents) = (crates(), crate_folders());
     while let Some(parent) = parents.pop() {
         for folder in entries(&parent).filter(|path| path.is_dir()) {
-            let is_taken =
-                folder.file_name() == parent.file_name() || CRATES.iter().any(|it| folder.ends_with(it));
+            let is_taken = folder.file_name() == parent.file_name()
+                || crates.iter().any(|(name, _)| folder.ends_with(name));
             assert!(!is_taken, "{}", folder.display());
             parents.push(folder);
         }
     }
 }
 
+/// What a crate depends on in a release, on any system. The features that are optional here serve tests or add-ons.
+fn dependencies_of(name: &str) -> Vec<String> {
+    let manifest = fs::read_to_string(src().join(name).join("Cargo.toml")).unwrap();
+    let tables = manifest.split("\n[").filter_map(|table| table.split_once('\n'));
+    let wanted = tables.filter(|(head, _)| head.ends_with("dependencies]") && !head.contains("dev-"));
+    let lines = wanted.flat_map(|(_, table)| table.lines());
+    let needed =
+        lines.filter(|line| line.starts_with(char::is_alphabetic) && !line.contains("optional = true"));
+    needed.map(|line| line.split([' ', '.']).next().unwrap().replace('-', "_")).collect()
+}
+
 #[test]
-fn only_net_depends_on_libp2p() {
-    for member in CRATES {
-        let manifest = fs::read_to_string(src().join(member).join("Cargo.toml")).unwrap();
-        assert_eq!(manifest.contains("\nlibp2p"), member == "net", "{member}");
+fn each_crate_uses_the_crates_of_its_row() {
+    let mut with_manifest: Vec<_> = entries(&src()).filter(|it| it.join("Cargo.toml").exists()).collect();
+    let mut listed = crate_folders();
+    with_manifest.sort();
+    listed.sort();
+    assert_eq!(with_manifest, listed);
+    for (name, allowed) in crates() {
+        let dependencies = dependencies_of(name);
+        let ours: Vec<_> = dependencies.iter().filter_map(|it| it.strip_prefix("roundtable_")).collect();
+        assert_eq!(ours, allowed, "{name}");
     }
+}
+
+/// `.ci/run` checks that no library brings tokio or libp2p to the crates without I/O either.
+#[test]
+fn the_large_libraries_stay_in_their_crates() {
+    let users = |library: &str| -> Vec<_> {
+        let names = crates().into_iter().map(|(name, _)| name);
+        names.filter(|name| dependencies_of(name).iter().any(|it| it == library)).collect()
+    };
+    assert_eq!(users("libp2p"), ["net"]);
+    assert_eq!(users("foca"), ["gossip"]);
+    assert_eq!(users("raft"), ["replication"]);
+    assert_eq!(users("tokio"), ["storage", "net", "client", "node", "ports", "cli", "sim"]);
 }
 
 /// Code that asks which system it is on, or that only one has.
@@ -158,7 +203,7 @@ fn asks_for_the_system(line: &str) -> bool {
 
 /// The files of all crates, except those in the homes of what differs between systems.
 fn portable_files() -> impl Iterator<Item = PathBuf> {
-    let sources = CRATES.iter().flat_map(|member| files(&src().join(member)));
+    let sources = crate_folders().into_iter().flat_map(|folder| files(&folder));
     sources
         .filter(|file| !["core/os", "net/os", "cli/os"].iter().any(|home| file.starts_with(src().join(home))))
 }

@@ -120,8 +120,8 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    /// The folders whose modules define limits.
-    const WITH_LIMITS: [&str; 6] = ["core", "core/batch", "client", "ports", "net", "node"];
+    /// The folders whose modules define limits. The first is `src` itself, whose modules are the crates.
+    const WITH_LIMITS: [&str; 6] = ["", "core", "client", "ports", "net", "node"];
 
     /// A chapter defines its links for the web page, and `links.md` for rustdoc, which checks no anchors.
     #[test]
