@@ -1,4 +1,5 @@
-//! The messages of gossip: a member's identity, foca's packets in our codec, and our own exchange of lists.
+//! The gossip messages and their encoding: a member's identity, the SWIM packets of the library `foca`, and the
+//! messages with which two nodes compare and exchange their lists of members.
 
 use foca::{Codec as _, Header, Message};
 use serde::{Deserialize, Serialize};
@@ -15,8 +16,8 @@ use bytes::{Buf, BufMut};
 /// has less than 1 MiB.
 pub(super) const MAX_ENTRIES_PER_EXCHANGE: usize = 256;
 
-/// A member as foca knows it. Two identities are equal if node and incarnation are: the incarnation determines the
-/// other fields.
+/// A member as foca, the SWIM library, knows it. Two identities are equal if their node and incarnation are equal. The
+/// other fields follow from those two, because a member takes a new incarnation whenever it changes them.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub(super) node: NodeId,
@@ -82,7 +83,7 @@ pub(super) fn bounded(mut addresses: Vec<String>) -> Vec<String> {
     addresses
 }
 
-/// A gossip message, after its version byte.
+/// A gossip message. On the wire, it follows one byte with the version of the gossip protocol.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Gossip {
     /// A packet of the SWIM protocol.
@@ -91,30 +92,32 @@ pub(super) enum Gossip {
     Exchange {
         #[serde(deserialize_with = "codec::at_most::<_, _, MAX_ENTRIES_PER_EXCHANGE>")]
         entries: Vec<Entry>,
-        /// Whether the receiver should respond with its own list.
+        /// Whether the receiver should respond with its own list of members.
         reply: bool,
     },
-    /// The sender itself, and a fingerprint of all others that it knows: only nodes whose fingerprints differ need to
-    /// exchange their lists.
+    /// The sender's own entry, and a fingerprint of all other members that the sender knows. Two nodes need to exchange
+    /// their lists of members only if their fingerprints differ.
     Comparison {
         sender: Entry,
         /// The fingerprint of all members but the sender and the receiver.
         others: Fingerprint,
-        /// Whether the receiver should respond with its own comparison.
+        /// Whether the receiver should respond with a `Comparison` of its own.
         reply: bool,
     },
-    /// The sender's neighbours that it has no link with. From level 6.
+    /// The sender's neighbours with which the sender has no link. It asks whether the receiver has one. This message is
+    /// sent from protocol level 6 on.
     Unreached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
-    /// The response to `Unreached`: those of its nodes that the sender has a link with.
+    /// The response to `Unreached`: the nodes of that message with which the sender of this response has a link.
     Reached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
 }
 
-/// A checksum of what a node knows of some members. Two nodes compare theirs to find out whether they differ.
+/// A checksum of what a node knows about a set of members. Two nodes compare their fingerprints to find out whether
+/// their lists of members differ.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Fingerprint {
-    /// Number of members.
+    /// The number of members that the fingerprint covers.
     members: u32,
-    /// Sum of a hash for each member.
+    /// The wrapping sum of the members' hashes.
     sum: u64,
 }
 
@@ -144,14 +147,15 @@ impl Fingerprint {
     }
 }
 
-/// A member with the fields that SWIM compares, and how long to remember it.
+/// One member in an exchanged list of members: the fields that SWIM compares, and how long to remember the member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) identity: Identity,
-    /// SWIM's own incarnation number. The member increases it to refute a suspicion, and keeps its identity.
+    /// SWIM's own incarnation number. The member increases this number to refute a suspicion without changing its
+    /// identity.
     pub(super) refutation: u16,
     pub(super) swim_state: SwimState,
-    /// For a member that is down, how many milliseconds to remember it.
+    /// If the member is dead or has left, for how many more milliseconds the receiver should remember the member.
     pub(super) remember_ms: u64,
 }
 
@@ -161,7 +165,7 @@ impl Entry {
     }
 }
 
-/// `foca::State`, which does not serialize.
+/// A member's state in SWIM. This is a serializable copy of `foca::State`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum SwimState {
     Alive,
@@ -237,11 +241,12 @@ impl Packet {
     }
 }
 
-/// Encodes each item as its length in two bytes, followed by our codec's bytes.
+/// The codec for foca's SWIM packets. It encodes a header or a member as a length of two bytes, followed by the value
+/// in Roundtable's usual encoding.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PacketCodec;
 
-/// An identity in short: its node and its incarnation.
+/// The short form of a member's identity in a packet: only the node id and the incarnation.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Name(NodeId, u64);
 
@@ -257,7 +262,7 @@ impl From<Name> for Identity {
     }
 }
 
-/// foca's header of a packet, as it is encoded.
+/// The header of a SWIM packet, in the form that is sent over the network.
 #[derive(Debug, Serialize, Deserialize)]
 struct WireHeader {
     src: Identity,
@@ -266,7 +271,8 @@ struct WireHeader {
     message: WireMessage,
 }
 
-/// `foca::Message` without custom broadcasts, which we don't use.
+/// The kind of a SWIM packet. This is a serializable copy of `foca::Message` without custom broadcasts, which
+/// Roundtable doesn't use.
 #[derive(Debug, Serialize, Deserialize)]
 enum WireMessage {
     Ping(u8),
@@ -281,7 +287,7 @@ enum WireMessage {
     TurnUndead,
 }
 
-/// foca's update about one member, as it is encoded.
+/// A SWIM packet's update about one member, in the form that is sent over the network.
 #[derive(Debug, Serialize, Deserialize)]
 struct WireMember {
     identity: Identity,
@@ -289,22 +295,22 @@ struct WireMember {
     swim_state: SwimState,
 }
 
-/// Why an item could not be encoded or decoded.
+/// Why a part of a SWIM packet, either its header or a member, could not be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PacketError {
-    /// The packet is full.
+    /// The packet has no room for the header or member.
     #[error("the packet is full")]
     Full,
-    /// We neither send nor accept custom broadcasts.
+    /// The packet is one of foca's custom broadcasts, which nodes neither send nor accept.
     #[error("custom broadcast")]
     Broadcast,
-    /// The item ends too early.
+    /// The packet ends in the middle of its header or of a member.
     #[error("the packet ends too early")]
     Short,
     /// The identity has too many or too long addresses.
     #[error("an identity exceeds a limit")]
     TooLong,
-    /// The item cannot be decoded.
+    /// The bytes of the header or member cannot be decoded.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
 }

@@ -4,8 +4,8 @@
 //! disk has stalled: the node again handles inputs that need no disk, and otherwise behaves as with a full disk.
 //!
 //! A disk that hangs under a light load accepts writes into its queue for a long time. So it has also stalled when it
-//! has finished nothing for [`HANG_TIMEOUT`]. An idle disk is left alone, so that it can sleep and doesn't wear:
-//! the first write finds a hang.
+//! has finished nothing for [`HANG_TIMEOUT`]. The node doesn't test an idle disk, so that the disk can sleep and
+//! doesn't wear. The first write detects a hang.
 
 use std::time::Duration;
 
@@ -20,18 +20,19 @@ const HANG_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The most batches that may wait for a stalled disk: votes and the like. Beyond it, the node takes no inputs.
 const MAX_UNWRITTEN: u64 = 16 * 1024;
 
-/// Tracks whether the disk keeps up.
+/// Detects a disk that has stalled: one that has accepted no writes, or finished none, for too long.
 #[derive(Debug, Default)]
 pub struct StallDetector {
-    /// Since when the disk has accepted nothing.
+    /// Since when the disk's queue has accepted no more writes. `None`: it accepts them.
     busy_since: Option<Timestamp>,
     stalled: bool,
-    /// The last batch given to the disk, and the last batch written.
+    /// The number of the last batch of writes that was given to the disk. `written` is the number of the last batch
+    /// that the disk has finished.
     given: u64,
     written: u64,
-    /// For how long the disk has finished none of its writes; `None`: it had none at the last look.
+    /// For how long the disk has finished none of its pending writes. `None`: no write was pending at the last check.
     silent: Option<Duration>,
-    /// The time of the last look.
+    /// When the detector last checked the disk.
     looked_at: Timestamp,
     /// Set by a test to stall the disk.
     #[cfg(any(test, feature = "testing"))]

@@ -12,22 +12,23 @@ pub enum NodeEvent {
     Looking,
     /// The node waits for other new nodes, to create a swarm with them.
     Expecting {
-        /// New nodes that it is linked with, itself included.
+        /// The number of new nodes that this node is linked with, counting itself.
         met: usize,
-        /// How many there must be.
+        /// The number of new nodes that are needed to create the swarm.
         expected: usize,
     },
-    /// A member is linked from a host that it doesn't announce, and its addresses lead elsewhere. Probably it is behind a
-    /// forwarded port, and needs `NodeBuilder::announce`.
+    /// A member has connected from an IP address that it doesn't announce, and its announced addresses lead elsewhere.
+    /// The member is probably behind a forwarded port, and needs `NodeBuilder::announce`.
     Unannounced {
-        /// The member.
+        /// The member whose announced addresses don't lead to it.
         node: NodeId,
-        /// The IP address of its end of the link.
+        /// The IP address of the member's end of the link.
         host: String,
     },
-    /// The node has no swarm and creates none, but was told to join only itself. It waits until a member finds it.
+    /// The node has no swarm and creates none, but the only addresses that it was told to join are its own. It waits
+    /// until a member finds it.
     JoinsItself {
-        /// The address that it was given.
+        /// The address that the node was told to join.
         address: String,
     },
     /// The node created a swarm.
@@ -41,14 +42,15 @@ pub enum NodeEvent {
         /// What is wrong and where, as text.
         finding: String,
     },
-    /// The node's replicas of these partitions lost data on disk. They no longer take part, and their groups replace
-    /// them.
+    /// The node's replicas of these partitions lost data on disk. The replicas no longer vote or serve, and each
+    /// partition replaces its damaged replica.
     Damaged {
-        /// The partitions.
+        /// The partitions whose replicas on this node are damaged.
         partitions: Vec<PartitionId>,
     },
-    /// The disk is full. Other nodes take over the partitions that this node leads, if those with free disk space are
-    /// a majority; else writes to them are refused. Reads continue, and so do a bounded number of deletions.
+    /// The disk is full. Other nodes take over the partitions that this node leads, if the replicas with free disk
+    /// space are a majority. Otherwise, writes to those partitions are refused. Reads continue, and so do a bounded
+    /// number of deletions.
     StorageFull,
     /// The disk has free space again.
     StorageNotFull,
@@ -57,14 +59,14 @@ pub enum NodeEvent {
     MemoryFull,
     /// The node's memory use is below its limit again.
     MemoryNotFull,
-    /// Another node has no room in its memory for a replica of a partition that this node leads. A third one takes the
+    /// Another node has no room in its memory for a replica of a partition that this node leads. A third node takes the
     /// replica, if any has room.
     TooLarge {
-        /// The partition.
+        /// The partition that doesn't fit.
         partition: PartitionId,
-        /// The other node.
+        /// The node that has no room for the replica.
         node: NodeId,
-        /// Size of keys and values, in bytes.
+        /// The size of the partition's keys and values, in bytes.
         bytes: u64,
     },
     /// The disk failed: the node cannot keep its guarantees, and has stopped as in a crash.
@@ -72,51 +74,51 @@ pub enum NodeEvent {
         /// The reason, as text.
         reason: String,
     },
-    /// A client requested a restart, and the node has handed over its leaderships and, as one of two voters, its vote.
-    /// If that is not possible, the event comes 60 s after the request, or at once if the node's disk is full. The
-    /// application should call `Node::shutdown` and end.
+    /// A client asked the node to stop, and the node has handed over its leaderships and, if it is one of two voters,
+    /// its vote. If the handover is not possible, the event comes 60 s after the request, or at once if the node's disk
+    /// is full. The application should call `Node::shutdown` and exit.
     Stopping,
-    /// The swarm has a new secret: earlier tickets of members are void.
+    /// The swarm has a new secret, so earlier tickets with member rights are no longer valid.
     SecretChanged,
-    /// The other members have shut this node out. It keeps its data. The application should end.
+    /// The other members have expelled this node. The node keeps its data. The application should exit.
     Expelled,
     /// A member's state changed, as this node sees it.
     Member {
-        /// The member.
+        /// The member whose state changed.
         node: NodeId,
-        /// What happened.
+        /// How the member's state changed.
         change: MemberChange,
-        /// One of its addresses, if known.
+        /// One of the member's addresses, if any is known.
         address: Option<String>,
-        /// Members alive now, this node included.
+        /// The number of members that are alive now, including this node.
         alive: usize,
     },
     /// An address could not be dialled; the node keeps trying.
     DialFailed {
-        /// The address.
+        /// The address that could not be dialled.
         address: String,
         /// The reason, as text.
         reason: String,
     },
-    /// Multicast DNS has found a node that accepts no connection, as behind a firewall. It may be of any swarm. Only a
-    /// few such nodes are reported, each once.
+    /// Multicast DNS has found a node that accepts no connection, for example because of a firewall. That node may
+    /// belong to any swarm. Only a few unreachable nodes are reported, each once.
     Unreached {
-        /// One of its addresses.
+        /// One of the addresses of the unreachable node.
         address: String,
         /// The reason, as text.
         reason: String,
     },
-    /// The link with a member has come back over another network than before, and stays there until it breaks.
+    /// The link with a member was restored over another network than before, and stays on that network until it breaks.
     LinkMoved {
-        /// The member.
+        /// The member at the other end of the link.
         node: NodeId,
-        /// The address of its end of the link.
+        /// The IP address of the member's end of the new link.
         host: std::net::IpAddr,
-        /// The address of its end of the link before.
+        /// The IP address of the member's end of the previous link.
         before: std::net::IpAddr,
     },
-    /// A node of the swarm was found, but doesn't let this node in yet: it is full or too busy. This node keeps trying
-    /// and creates no second swarm.
+    /// A node of the swarm was found, but is full or too busy to let this node in yet. This node keeps trying, and
+    /// creates no second swarm.
     Busy {
         /// The address of the node that was found.
         address: String,
@@ -125,7 +127,7 @@ pub enum NodeEvent {
     },
     /// A peer refused this node, or this node refused it (another secret, another protocol version, ...).
     Refused {
-        /// Its address.
+        /// The peer's address.
         address: String,
         /// The reason, as text.
         reason: String,
@@ -137,15 +139,16 @@ pub enum NodeEvent {
         /// The other swarm.
         theirs: SwarmId,
     },
-    /// Clients may take something else for this swarm: a second swarm of its name, or a process that runs on a copy of
-    /// a node's directory. Each has its own keys and locks.
+    /// Clients may mistake something else for this swarm: a second swarm with the same name, or a process that runs on
+    /// a copy of a node's data directory. That *rival* has its own keys and locks.
     Rival {
-        /// What it is and what to do, as text.
+        /// What the rival is and what to do about it, as text.
         warning: String,
-        /// Whether clients should use the other one. This node is not ready then, and may refuse writes and locks.
+        /// Whether clients should use the rival instead of this node. This node is then not ready, and may refuse
+        /// writes and locks.
         prevails: bool,
     },
-    /// This node's swarm was empty and dissolved into another of the same name.
+    /// This node's swarm was empty, and has dissolved: its members join another swarm with the same name.
     Dissolved {
         /// The dissolved swarm.
         from: SwarmId,
@@ -154,61 +157,62 @@ pub enum NodeEvent {
     },
     /// The node is leaving and still has data to hand over.
     Draining {
-        /// The number of replicas and dataset blocks that it still holds.
+        /// The number of replicas and dataset blocks that the node still holds.
         remaining: usize,
     },
-    /// The node could not leave, because no other node can take over its data. If a client requested it, the node
-    /// stays a member; after `Node::leave`, it stops and keeps its data directory.
+    /// The node could not leave, because no other node can take over its data. If a client requested the leave, the
+    /// node stays a member. After `Node::leave`, the node stops and keeps its data directory.
     NotLeft {
-        /// What it holds, as text.
+        /// The data that the node could not hand over, as text.
         reason: String,
     },
-    /// The node is leaving, and no other node could take over this data: this copy is gone.
+    /// The node is leaving, and no other node could take over some of its data. The node's copy of that data is gone.
     Lost {
         /// What is lost, as text.
         what: String,
     },
     /// The node has left its swarm and holds nothing.
     Left,
-    /// The disk finishes no writes. Other nodes take over the partitions that this node leads, if they are a majority;
-    /// else writes to them are refused. Reads continue.
+    /// The disk finishes no writes. Other nodes take over the partitions that this node leads, if the other replicas
+    /// are a majority. Otherwise, writes to those partitions are refused. Reads continue.
     StorageHangs,
     /// The disk finishes writes again.
     StorageAnswers,
-    /// The node holds no data in its swarm: see `NodeBuilder::weight`. It may end at
-    /// any time.
+    /// The node holds no data in its swarm: see `NodeBuilder::weight`. So its process may exit at any time.
     WithoutData,
-    /// At least half of the members with data keep it in memory. If they end without leaving, the data on this node's
-    /// disk has no quorum.
+    /// At least half of the members with data keep their data in memory. If they exit without leaving, the partitions
+    /// on this node's disk have no quorum.
     DependsOnMemory {
         /// The members that keep their data in memory.
         nodes: Vec<NodeId>,
     },
-    /// The other one of two nodes has stopped. This node goes on alone, and new writes are only on its disk.
+    /// The other node of a swarm of two has stopped. This node continues alone, so new writes are only on this node's
+    /// disk.
     OnOneDisk {
-        /// The other node, which gets the writes when it is back.
+        /// The stopped node, which gets the new writes when it is back.
         until: NodeId,
     },
-    /// An operator has removed this node while it was away. It has handed over what it held, and serves no more. The
-    /// application should stop it and start it again: with the same data directory, it joins its swarm as a new node.
+    /// An operator removed this node while it was away. The node has handed over its data, and no longer serves. The
+    /// application should stop the node and start it again: with the same data directory, it joins its swarm as a new
+    /// node.
     Removed,
-    /// A member is missing because of an orderly stop, not a crash. This precedes the [`Member`](Self::Member) events that
-    /// report it as suspected and as dead.
+    /// A member is missing because of an orderly stop, not a crash. This precedes the [`Member`](Self::Member) events
+    /// that report the member as suspected and as dead.
     MemberStopped {
-        /// The member.
+        /// The member that stopped.
         node: NodeId,
     },
-    /// Members on other machines cannot dial this node, so clients there can't either. It needs an open or forwarded
-    /// port, and perhaps `NodeBuilder::announce`.
+    /// Members on other machines cannot dial this node, so clients on those machines can't either. The node needs an
+    /// open or forwarded port, and perhaps `NodeBuilder::announce`.
     OnlyDialsOut,
-    /// The node has ended instead of creating a swarm, because a stopped node of this user has the data of a swarm with
-    /// that name. See `StartError::NameTaken`.
+    /// The node has stopped instead of creating a swarm, because another stopped node of this user has the data of a
+    /// swarm with the same name. See `StartError::NameTaken`.
     NotCreated {
         /// The data directory of the stopped node.
         directory: std::path::PathBuf,
     },
-    /// A swarm with the same name and secret has responded, but does not continue the swarm of the node's ticket. The node
-    /// keeps waiting for that swarm.
+    /// A swarm with the same name and secret has responded, but it is neither the swarm of the node's ticket nor a
+    /// successor of that swarm. The node keeps waiting for the ticket's swarm.
     OtherSwarm {
         /// The swarm of the ticket.
         wanted: SwarmId,
@@ -221,16 +225,16 @@ pub enum NodeEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberChange {
-    /// It joined and is alive.
+    /// The member joined and is alive.
     Joined,
-    /// It did not answer a probe.
+    /// The member did not respond to a probe, and is suspected of having failed.
     Suspected,
-    /// It was suspect or dead and is alive again.
+    /// The member was suspect or dead, and is alive again.
     Recovered,
-    /// It is leaving and hands over its data.
+    /// The member is handing over its data in order to leave.
     Draining,
-    /// It did not refute the suspicion in time.
+    /// The member was suspect and did not refute the suspicion in time, so it counts as dead.
     Died,
-    /// It left.
+    /// The member left the swarm.
     Left,
 }

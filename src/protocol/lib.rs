@@ -1,7 +1,10 @@
-//! The whole node without I/O: links, messages, requests and time go in; messages, responses and events come out.
+//! The logic of a whole node, without I/O. It finds or creates a swarm, and then combines gossip, the ring and
+//! replication to serve requests. Links, messages, requests and the time go in. Messages, responses, writes for the
+//! disk and events come out.
 //!
-//! [`Protocol`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
-//! ([`JoinedMember`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
+//! Start reading at [`Protocol`]. It knows the linked peers and the node's stage: searching for a swarm
+//! ([`SwarmSearch`], in `same_name`), serving in one ([`JoinedMember`], in `swarm`), or gone. The runtime of
+//! `roundtable-node` and the simulator drive it in the same way: they call an input method, then
 //! [`Protocol::poll_output`] until it returns `None`, and [`Protocol::handle_deadline`] at [`Protocol::next_deadline`].
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
@@ -51,9 +54,10 @@ use roundtable_wire::{
 use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
 use swarm::{LastCopies, LeaveProgress};
 
-/// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
-/// They also carry the highest number that any partition has issued.
-/// The node looks for old seals and for an abandoned swarm as often.
+/// The interval between *hellos*, the messages in which a node tells each peer which swarm it is in. They are repeated
+/// because one may be lost in a full queue, and a peer without a hello ignores this node's messages. Hellos also carry
+/// the highest version that any partition has issued. At the same interval, the node checks for old seals, and whether
+/// all other members have left.
 pub const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 /// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
 const LEAP: u64 = 1 << 20;
@@ -68,7 +72,7 @@ pub const REQUESTED_STOP_LIMIT: Duration = Duration::from_secs(60);
 pub struct ProtocolConfig {
     /// Name of the swarm.
     pub name: String,
-    /// The node's own name, for people.
+    /// The node's own name, which is shown to people.
     pub node_name: Option<roundtable_wire::NodeName>,
     pub labels: Labels,
     /// Which swarms the node may join.
@@ -77,53 +81,57 @@ pub struct ProtocolConfig {
     pub partitions: PartitionCount,
     /// Replicas of each partition, if this node creates the swarm.
     pub replicas: ReplicaCount,
-    /// This node's share of the ring relative to others; 0: it holds no data, and creates no swarm.
+    /// This node's share of the data, relative to the other members. A node of weight 0 holds no data, and creates no
+    /// swarm.
     pub weight: u32,
     /// In which swarms this node takes a share of the data.
     pub takes_data: TakesData,
-    /// Bytes of memory that its replicas may use.
+    /// The bytes of memory that the node's replicas may use.
     pub memory_limit: u64,
-    /// Bytes of replicas that its container can hold, whatever that limit says.
+    /// The most bytes of replicas that fit into the memory of the node's container. This limit applies even if
+    /// `memory_limit` is higher.
     pub container_limit: u64,
     /// Whether the node creates a swarm if it finds none.
     pub creation: Creation,
     /// How long to look for a swarm before creating one.
     pub discovery_window: Duration,
-    /// How long a dead member keeps its position on the ring. `None`: 30 s, or in memory until a successor joins.
+    /// How long a dead member keeps its position on the ring. `None`: 30 s, but a member that kept its data in memory
+    /// loses its position as soon as another member joins.
     pub replace_after: Option<Duration>,
-    /// Whether keys don't age while their partition is off.
+    /// Whether the times to live of keys pause while their partition is not running.
     pub ignores_time_off: bool,
     pub slice_config: roundtable_replication::SliceConfig,
-    /// Where this node listens.
+    /// The multiaddresses at which this node listens.
     pub addresses: Vec<String>,
     /// The ticket with which other nodes join.
     pub ticket: Hidden<String>,
     /// Whether the node keeps its data across a restart.
     pub durable: bool,
-    /// Snapshots of more bytes are written beside the batches: [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
+    /// A snapshot of more than this many bytes is written separately from the batches of log writes. See
+    /// [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
     pub batch_snapshot_bytes: usize,
-    /// The node's incarnation as a member: higher than any before a restart.
+    /// The node's incarnation in gossip. It must be higher than every incarnation from before a restart.
     pub incarnation: u64,
-    /// The level of the binary: the latest, except in the simulator.
+    /// The highest protocol level that this binary supports. That is the latest level, except in the simulator.
     pub binary: Level,
-    /// The level of a swarm that this node creates alone: the latest, except in the simulator.
+    /// The protocol level of a swarm that this node creates alone. That is the latest level, except in the simulator.
     pub founding_level: Level,
     /// The boot id of the machine's kernel, if it has one.
     pub boot: Option<String>,
-    /// The zone, if the node names one.
+    /// The node's zone, if its operator has given it one.
     pub zone: Option<DomainName>,
 }
 
-/// What a node resumes from after a restart.
+/// The state that a node reads from its disk after a restart, in order to return to its swarm.
 #[derive(Debug)]
 pub struct Resume {
     pub swarm: SwarmId,
-    /// The number of partitions that it began with.
+    /// The number of partitions that the swarm was created with.
     pub partitions: PartitionCount,
     pub growth: Growth,
     pub policy: PlacementPolicy,
     pub level: Level,
-    /// Higher than any before the restart.
+    /// The node's new incarnation in gossip, which is higher than every incarnation from before the restart.
     pub incarnation: u64,
     pub members: Vec<RememberedMember>,
     pub hosts: Hosts,
@@ -133,82 +141,92 @@ pub struct Resume {
     pub findings: Vec<String>,
 }
 
-/// What would be lost with a node's data of a swarm.
+/// What would be lost if a node deleted everything that it stores for a swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldData {
-    /// No replica.
+    /// Nothing would be lost: the node has no replica.
     Nothing,
-    /// Votes, but no data.
+    /// The node has replicas that may vote, but they hold no data.
     EmptyReplicas,
-    /// Data, perhaps the last copy.
+    /// The node holds data, which may be the last copy.
     Data,
 }
 
-/// What the runtime or the simulator must do.
+/// An action that [`Protocol`] asks its caller to carry out. The caller is the node's runtime or the simulator.
 #[derive(Debug)]
 pub enum Output {
     /// Send a message over the link to a peer; it may be lost.
     Send { to: NodeId, message: Message },
-    /// Persist that the node is in this swarm, before anything else of the swarm.
+    /// Persist that the node is in this swarm, before persisting anything else about the swarm.
     Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
     /// Persist the swarm's level; report with [`Protocol::level_saved`]. If the disk is full, this output comes again.
     SaveLevel(Level),
-    /// Link only with members of at least this level.
+    /// From now on, link only with members that support at least this protocol level.
     Require(Level),
-    /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
+    /// Persist that the node is no longer in the swarm. If the node has `left`, delete its identity as well.
     Abandon { left: bool, holds: HeldData },
-    /// Persist these members, to look for them after a restart.
+    /// Persist these members, so that the node can look for them after a restart.
     Remember { members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes },
-    /// Keep this copy of a partition, which a recovery has replaced, before any later [`Output::Persist`].
+    /// Save this copy of a partition, which a recovery has replaced. It must be saved before any later
+    /// [`Output::Persist`].
     SetAside(Box<roundtable_state_machine::LocalCopy>),
-    /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
+    /// Persist how far the swarm has got in doubling its partitions. The protocol doesn't wait for this write, because
+    /// the replicas and the other members know the growth too.
     Grown(Growth),
-    /// Persist the placement policy. Nothing waits for that: the other members know it, too.
+    /// Persist the placement policy. The protocol doesn't wait for this write, because the other members know the
+    /// policy too.
     SavePolicy(PlacementPolicy),
     /// Persist these writes; report with [`Protocol::persisted`].
     Persist { batch: u64, writes: Vec<roundtable_replication::Write> },
-    /// Write this snapshot without delaying the writes above; report with [`Protocol::saved`].
+    /// Write this large snapshot without delaying the writes of [`Output::Persist`]; report with [`Protocol::saved`].
     Save(roundtable_replication::LargeSnapshot),
-    /// This snapshot is not needed any more.
+    /// The snapshot of the [`Output::Save`] with this id is no longer needed.
     Discard(u64),
-    /// Answer a request.
+    /// Send the response to a request.
     Respond { request_id: u64, response: Response },
-    /// Forward a request, and answer with its response. A spare member is dialled first.
+    /// Forward a request to another member, and respond with that member's response. If the member is spare, and so has
+    /// no link, dial it first.
     Forward { request_id: u64, to: NodeId, request: Box<Request> },
     /// Ask a linked member for its status, and report with [`JoinedMember::note_disk_of`] whether it has a data directory.
     AskForDisk { node: NodeId },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Protocol::note_origin`].
     AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
-    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Protocol::note_descent`].
+    /// Ask a linked node whether its swarm is a successor of one of the `wanted` swarms, by a restore or because that
+    /// swarm dissolved into it; report with [`Protocol::note_descent`].
     AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
-    /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
+    /// With `Some`, persist that this node has given way to a twin (a second process with the same node id), and link
+    /// with no member. With `None`, persist that the node serves again.
     SaveTwin(Option<roundtable_wire::SwarmConflict>),
-    /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
+    /// This node and a linked node are now in the same swarm, so they may merge their access lists and their lists of
+    /// the swarm's ancestors.
     ShareAccess { node: NodeId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
-    /// Keep no link to this member, but dial it for a request.
+    /// Keep no permanent link to this member, but dial it when a request needs it.
     Spare { node: NodeId, addresses: Vec<String> },
-    /// Link with a spare member for a while. An existing link counts as used.
+    /// Link for a while with a member to which this node keeps no permanent link. If a link exists already, it counts
+    /// as just used.
     Dial { node: NodeId },
-    /// Send a message if no request has used the link lately.
+    /// Send a message to a peer, unless a request has recently used the link with that peer.
     SendIfUnused { to: NodeId, message: Message },
-    /// Close the link if no request has used it lately.
+    /// Close the link with a peer, unless a request has recently used it.
     CloseIfUnused { node: NodeId },
-    /// Whether the link must soon end if the peer falls silent, even while no request uses it. A new link is watched.
+    /// Set whether the link with a peer is *watched*: a watched link is closed soon after the peer falls silent, even
+    /// while no request uses it. A new link is watched.
     Watch { node: NodeId, is_watched: bool },
-    /// Keep no links to this node.
+    /// Stop dialling this node, and keep no link to it.
     Forget { node: NodeId },
     /// Report an event to the application that runs the node.
     Event(NodeEvent),
-    /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
-    /// break all seals; report with [`Protocol::attempt_ended`].
+    /// Seal all partitions of this swarm, so that they accept no writes. The `purpose` is either to dissolve the swarm
+    /// into another one or, unless it has dissolved already, to remove the seals of an unfinished attempt. Report with
+    /// [`Protocol::attempt_ended`].
     Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
     Left,
 }
 
-/// The stage of a node's life.
+/// Whether a node is searching for a swarm, serves in one, or has left.
 #[derive(Debug)]
 enum Stage {
     Searching(Box<SwarmSearch>),
@@ -216,38 +234,44 @@ enum Stage {
     Left,
 }
 
-/// A node without I/O.
+/// The logic of one node, as a state machine without I/O. The caller passes in links, messages, requests and the time,
+/// and carries out each [`Output`].
 #[derive(Debug)]
 pub struct Protocol {
     me: NodeId,
     config: ProtocolConfig,
     rng: StdRng,
     started: Timestamp,
-    /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
+    /// The linked nodes, each with its last hello: the message that says which swarm it is in. Clients are not listed,
+    /// because a node may have thousands.
     peers: VecMap<NodeId, Option<Hello>>,
-    /// The level of the link with each of them.
+    /// The protocol level of the link with each linked node.
     link_levels: VecMap<NodeId, Level>,
     stage: Stage,
-    /// Whether the swarm is not known to hold a key; see `same_name`.
+    /// Whether the swarm seems empty: this node doesn't know that it holds any key. Only an empty swarm may dissolve
+    /// into another one (see `same_name`).
     empty: bool,
     next_hello: Timestamp,
-    /// The peers whose hello waits for a ping: see [`Protocol::repeat_hellos`].
+    /// The peers whose repeated hello is held back, so that it can share a packet with the next ping. See
+    /// [`Protocol::repeat_hellos`].
     unrepeated: BTreeSet<NodeId>,
     /// Whether the last check found that all other members left without handing over data.
     deserted: bool,
     same_name: SameName,
-    /// The directory of a stopped node that keeps this node from creating its first swarm.
+    /// The data directory of a stopped node that belongs to a swarm with the same name. While this is set, this node
+    /// stops instead of creating its first swarm.
     namesake: Option<PathBuf>,
     member_waits: MemberWaits,
-    /// After a client's request to stop: when the node stops even if it has not handed over.
+    /// After a client has asked the node to stop, the time at which it stops even if it has not handed over its
+    /// leaderships and votes.
     stop_by: Option<Timestamp>,
-    /// The last reported date, in milliseconds of Unix time.
+    /// The wall clock's time as the caller last reported it, in milliseconds of Unix time.
     unix_ms: u64,
-    /// The nodes that are shut out for good.
+    /// The nodes that were permanently expelled from the swarm.
     expelled: BTreeSet<NodeId>,
-    /// The last reported status of the disk.
+    /// The status of the disk, as the caller last reported it.
     storage: Option<StorageStatus>,
-    /// The last reported counts.
+    /// The metrics of requests, as the caller last reported them. `jobs` has those of jobs.
     requests: Vec<RequestMetrics>,
     jobs: Vec<JobMetrics>,
     outputs: VecDeque<Output>,
@@ -335,7 +359,8 @@ impl Protocol {
         }
     }
 
-    /// A stopped node has the data of a swarm with this name in this directory. So this node ends if it would create one.
+    /// Notes the directory of a stopped node that has the data of a swarm with this name. This node then stops instead
+    /// of creating a swarm.
     pub fn set_namesake(&mut self, directory: Option<PathBuf>) {
         self.namesake = directory;
     }
@@ -353,7 +378,8 @@ impl Protocol {
         matches!(self.stage, Stage::Searching(_)) && self.config.creation == Creation::Never
     }
 
-    /// While the node has no swarm, asks whether the network is about to report a node, beside so many linked ones.
+    /// While the node has no swarm, asks whether discovery has found a node that was not dialled yet. `has_untried`
+    /// gets the number of linked nodes.
     pub fn note_untried(&mut self, has_untried: impl FnOnce(usize) -> bool) {
         if let Stage::Searching(search) = &mut self.stage {
             search.has_untried = has_untried(self.peers.len());
@@ -432,7 +458,7 @@ impl Protocol {
             Message::Dissolved { from: ours, into } if Some(ours) == self.swarm_id() => {
                 return self.hear_of_dissolving(from, into, now);
             }
-            // Before a hello, it says that the peer is cut off. That concerns only a new node.
+            // Before a hello, this message says that the peer is cut off from its swarm. That concerns only a new node.
             Message::OtherSwarm { size, .. } if hello.is_none() => {
                 if let (SwarmSize::CutOff, Stage::Searching(search)) = (SwarmSize::of(size), &mut self.stage)
                 {
@@ -470,7 +496,8 @@ impl Protocol {
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 
-    /// Hands over everything and leaves, because the process ends. [`Output::Left`] follows when that is done.
+    /// Hands over everything and leaves, because the process is about to exit. [`Output::Left`] follows when that is
+    /// done.
     pub fn leave(&mut self, now: Timestamp) {
         self.leave_with(LastCopies::End, now);
     }
@@ -596,7 +623,7 @@ impl Protocol {
         self.config.addresses.iter().any(|known| known == address)
     }
 
-    /// These nodes are shut out for good: no group waits for them.
+    /// Notes the nodes that were permanently expelled. No Raft group waits for them.
     pub fn set_expelled(&mut self, expelled: &BTreeSet<NodeId>) {
         self.expelled.clone_from(expelled);
         if let Stage::Serving(swarm) = &mut self.stage {

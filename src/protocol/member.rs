@@ -1,4 +1,4 @@
-//! Requests that a node answers by itself.
+//! Handles the requests that are addressed to a node rather than to a partition, such as those for its status.
 
 use std::net::SocketAddr;
 

@@ -1,6 +1,7 @@
-//! Requests that wait for a change of the members.
+//! Holds long polls: requests that get their response when the list of members changes.
 //!
-//! The list follows from gossip, hosts, profiles and time. So the node looks at the result, once for all that wait.
+//! The list depends on gossip, the members' hosts and labels, and the time. So the node doesn't track each cause. It
+//! computes the list at intervals, once for all waiting requests.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(super) struct MemberWaits {
 #[derive(Debug)]
 struct MemberWait {
     request_id: u64,
-    /// The checksum of the caller's list.
+    /// The checksum of the list of members that the caller already has.
     known: u64,
     until: Timestamp,
 }
@@ -42,7 +43,7 @@ impl MemberWaits {
         if self.waits.is_empty() { Timestamp::NEVER } else { self.next_look }
     }
 
-    /// Answers the requests that know another list, or have waited long enough.
+    /// Responds to the requests whose callers have an outdated list, or that have waited long enough.
     pub(super) fn look(
         &mut self,
         list: &Result<MemberList, Refusal>,

@@ -12,7 +12,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// again.
 const MAX_REMEMBERED: usize = 1024;
 
-/// For each peer and reason: when the last warning was logged, and how many were suppressed since.
+/// Limits the rate of warnings in the log. For each peer and reason, it has the time of the last logged warning, and
+/// the number of warnings suppressed since.
 #[derive(Debug, Default)]
 pub struct WarningLimiter(BTreeMap<(NodeId, &'static str), (Timestamp, u64)>);
 

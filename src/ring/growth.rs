@@ -1,15 +1,17 @@
 //! How a swarm doubles its partitions, and how partitions are named before and after that.
 //!
-//! A swarm begins with its *base* of partitions. Each time it grows, every partition is split: it keeps the lower half of
-//! its arc, and a new one, its *child*, gets the upper half. The *depth* counts the splits.
+//! The number of partitions that a swarm begins with is its *base*. Each partition covers an arc of the circle of key
+//! hashes. Each time the swarm grows, every partition is split: it keeps the lower half of its arc, and a new one, its
+//! *child*, gets the upper half. The *depth* counts the splits.
 //!
 //! So a partition has two names. Its *number* is its position on the circle at one depth: users and released clients
-//! see that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At
-//! depth 0, a partition's number and id are the same.
+//! see the number. Its *id* names its Raft group permanently. Of P partitions, the one with the id p has the child p +
+//! P. At depth 0, a partition's number and id are the same.
 //!
 //! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and the children
 //! move to their own nodes. Every request names its depth. A partition that has split further refuses it, and the
-//! client asks the half that has the key. The retry of a write goes to the parent, which says whether it was applied.
+//! client asks the half that has the key. The retry of a write goes to the parent, which says whether the write was
+//! applied.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +21,8 @@ use roundtable_core::id::PartitionId;
 /// The number of splits after which a single partition has become `MAX_PARTITIONS`.
 const MAX_DEPTH: u32 = MAX_PARTITIONS.ilog2();
 
-/// How far a swarm has grown. It only rises, so members agree on the highest that they hear.
+/// How far a swarm has got in doubling its partitions: twice the number of completed doublings, plus one while a
+/// doubling is in progress. The value only rises, so members agree on the highest one that they hear.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Growth(u8);
 
@@ -50,7 +53,8 @@ impl Growth {
     }
 }
 
-/// The partitions of a swarm at one depth.
+/// How the circle of key hashes is divided into partitions: the number of partitions that the swarm began with, and the
+/// *depth*, which is how many times they have been doubled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Division {
     base: u32,
@@ -128,10 +132,11 @@ impl Division {
     }
 }
 
-/// A partition at one depth. Ordered by where its arc begins, which no split changes.
+/// A partition's arc of key hashes at one depth, that is, after a given number of doublings. Spans are ordered by where
+/// their arcs begin, which no split changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// The number that it would have at [`MAX_DEPTH`].
+    /// Where the arc begins, given as the number of the partition that would begin there after [`MAX_DEPTH`] doublings.
     start: u32,
     division: Division,
 }

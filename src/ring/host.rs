@@ -1,4 +1,5 @@
-//! Where a member runs: its *failure domains*, which are its machine and its zone.
+//! Describes where a member runs. Its machine and its zone are its *failure domains*: groups of members that may fail
+//! together.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,25 +12,27 @@ use roundtable_core::id::{NodeId, SwarmId};
 /// Longest name of a zone, in bytes.
 pub const MAX_ZONE_BYTES: usize = 64;
 
-/// The hosts of members.
+/// The machine and zone of each member, by node id.
 pub type Hosts = BTreeMap<NodeId, Host>;
 
-/// Where a member runs.
+/// Where a member runs: its machine and zone, and whether it keeps its data on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// The name of its machine, which changes at each reboot. `None`: the system does not tell.
+    /// The name of the member's machine, which changes at each reboot. `None`: the operating system provides no boot id
+    /// to derive the name from.
     pub machine: Option<DomainName>,
-    /// What its machine was called before the last reboot.
+    /// The name that the member's machine had before its last reboot.
     pub previous_machine: Option<DomainName>,
-    /// Its zone, if it names one.
+    /// The member's zone, if its operator has given it one.
     pub zone: Option<DomainName>,
-    /// Whether it keeps its data across a restart.
+    /// Whether the member keeps its data across a restart.
     pub durable: bool,
-    /// Its incarnation in gossip: higher after each restart, and when it refutes what others say of it.
+    /// The member's incarnation in gossip. It increases with each restart, and when the member refutes what other
+    /// members say about it.
     pub start: u64,
 }
 
-/// A kind of group of members that may fail together.
+/// A kind of failure domain, which is a group of members that may fail together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Domain {
     /// The members that were given the same zone.
@@ -90,7 +93,7 @@ impl fmt::Display for DomainName {
     }
 }
 
-/// The name of a zone is not valid.
+/// The error for a zone name that is empty, is too long, or has a character that is not allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the name of a zone has 1 to {MAX_ZONE_BYTES} letters, digits and `-_./`, for example eu-west-1a")]
 #[non_exhaustive]

@@ -1,12 +1,14 @@
-//! Divides the keys into *partitions* by their hash, and assigns those to members: a pure function of the set of
-//! members.
+//! Decides which members store which keys. It divides the keys into *partitions* by their hash, and assigns each
+//! partition to a few members by consistent hashing. The result, the *ring*, is a pure function of the set of members.
+//!
+//! Start reading at [`Ring`]. The algorithm behind it is in `placement`.
 //!
 //! Every node computes the ring from the members that it knows; nodes that know the same members compute the same ring
 //! without exchanging a message. The ring never decides what a partition *accepts*, the partition's Raft group does: an
 //! outdated or wrong ring misplaces replicas for a while and loses nothing.
 //!
 //! - [`RingPosition`]: the position of a key or a member on the circle, by SHA-1;
-//! - [`Ring`]: the map position -> partition -> replica set;
+//! - [`Ring`]: maps a position to its partition, and a partition to its replicas;
 //! - [`Growth`]: how far the swarm has got in doubling its partitions;
 //! - `placement` (private): assigns partitions with bounded loads;
 //! - [`Host`]: the machine and zone of a member;

@@ -1,4 +1,4 @@
-//! Placement: consistent hashing with virtual nodes and bounded loads.
+//! Assigns partitions to members, by consistent hashing with virtual nodes and bounded loads.
 //!
 //! **Problem.** Replica sets must follow from the members alone, be spread by weight, and change little when a member
 //! joins or leaves. Walking clockwise from the partition to the next N members does the first and the last, but with
@@ -18,8 +18,9 @@
 //! **Weights** divide distances: a member of weight 2 is half as far from everything as one of weight 1, and so the
 //! nearest of twice as many partitions. Only the ratio of weights matters, and heavy members cost no more.
 //!
-//! Two passes: first the replica sets, then each partition's owner among its replicas, by the same rule with the bound
-//! on owned partitions. From level 7 on, that bound is the share itself, rounded up: a change of the owner moves no data.
+//! There are two passes. The first chooses the replica sets. The second chooses each partition's owner among its
+//! replicas, by the same rule but with a bound on owned partitions. From level 7 on, that bound is the share itself,
+//! rounded up: a change of the owner moves no data.
 //!
 //! **Failure domains.** A [`Spread`] gives the members other shares, and every step skips the pairs that it forbids.
 //! Its rule always holds: if no chain of swaps is found, a member exceeds its bound instead.
@@ -56,8 +57,8 @@ const BOUND: (u64, u64) = (5, 4);
 /// partition needs more.
 const NEAREST: usize = 16;
 
-/// A partition's preference for a member: clockwise distance to its next virtual node divided by the member's weight,
-/// and the member's index.
+/// How much a partition prefers a member, where lower is better. The first field is the clockwise distance from the
+/// partition to the member's next virtual node, divided by the member's weight. The second is the member's index.
 type Preference = (u64, usize);
 
 /// The replica sets, concatenated: `width` members each, the owner first. `members` is ascending and distinct, `width`
@@ -186,10 +187,11 @@ fn replica_sets(
     }
 }
 
-/// The virtual nodes of all members.
+/// The positions of all members on the hash circle. Each member has many positions, its *virtual nodes*.
 struct Circle {
     members: usize,
-    /// Each weight, with the positions and members of its virtual nodes, ascending.
+    /// The virtual nodes, grouped by the weight of their members. Each group lists (position, member index) pairs in
+    /// ascending order.
     by_weight: Vec<(u64, Vec<(u64, usize)>)>,
 }
 
@@ -254,8 +256,8 @@ struct Assignment<'a> {
     spread: Option<&'a Spread>,
     /// The members that each partition has so far. Invariant: distinct, and each among the partition's preferences.
     chosen: Vec<Vec<usize>>,
-    /// Per member, the number of partitions that chose it. Invariant: `loads[m] <= bounds[m]`, unless no assignment
-    /// keeps that.
+    /// For each member, the number of partitions that have chosen it. Invariant: `loads[m] <= bounds[m]`, unless no
+    /// assignment can keep within the bounds.
     loads: Vec<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! The difference between two rings: which replicas have to move.
+//! Computes the difference between two rings: which replicas have to move.
 
 use super::ring::Ring;
 use roundtable_core::id::{NodeId, PartitionId};
@@ -6,13 +6,13 @@ use roundtable_core::id::{NodeId, PartitionId};
 /// The change to one partition between two rings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
-    /// The partition.
+    /// The partition whose replicas or owner change.
     pub partition: PartitionId,
-    /// Members that hold it only in the new ring, in the new ring's order.
+    /// The members that hold the partition only in the new ring, in the new ring's order.
     pub add: Vec<NodeId>,
-    /// Members that hold it only in the old ring, in the old ring's order.
+    /// The members that hold the partition only in the old ring, in the old ring's order.
     pub remove: Vec<NodeId>,
-    /// Whether another member should lead it.
+    /// Whether the new ring wants another member to lead the partition.
     pub owner_changed: bool,
 }
 

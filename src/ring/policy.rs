@@ -1,7 +1,7 @@
 //! What operators have decided about placement: the number of replicas, and which nodes are removed.
 //!
 //! Any member may take a decision, and members merge what they hear. A merge gives the same result in any order, so all
-//! end with the same policy. Like the list of members, it only proposes where replicas go.
+//! members end up with the same policy. Like the list of members, the policy only proposes where replicas go.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +15,14 @@ use roundtable_core::id::NodeId;
 /// gets new replicas.
 const MAX_REMOVED: usize = 128;
 
-/// How many replicas each partition and each block has, if there are as many members.
+/// How many replicas each partition and each dataset block has, provided that the swarm has that many members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ReplicaCount {
-    /// Any one member may fail.
+    /// Three replicas, so any one member may fail.
     #[default]
     Three,
-    /// Any two members may fail.
+    /// Five replicas, so any two members may fail.
     Five,
 }
 
@@ -42,21 +42,22 @@ impl ReplicaCount {
     }
 }
 
-/// One decision of an operator. Taking it twice changes nothing more.
+/// One decision of an operator about the placement of replicas. Applying the same decision twice has no further effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PolicyChange {
-    /// Keep this many replicas.
+    /// Keep this many replicas of each partition and dataset block.
     Replicas(ReplicaCount),
-    /// Place nothing on this node, and never wait for it.
+    /// Place no replica on the given node, and never wait for that node to return.
     Remove(NodeId),
 }
 
-/// All decisions that a member knows. Each has a number that is higher than those of its kind before it.
+/// All decisions of operators about placement that a member knows. Each decision has a sequence number that is higher
+/// than those of earlier decisions of its kind, so members can merge their policies in any order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementPolicy {
-    /// The number of the latest decision about replicas, and what it says.
+    /// The sequence number of the latest decision about the replica count, and that count.
     replicas: (u64, ReplicaCount),
-    /// The removed nodes, each with the number of its decision, the latest first.
+    /// The nodes that operators have removed, each with the sequence number of its removal, the latest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_REMOVED>")]
     removed: Vec<(u64, NodeId)>,
 }

@@ -1,7 +1,7 @@
-//! Positions on the circle: SHA-1 of a key, or of a member's virtual node.
+//! Computes positions on the hash circle. A position is the SHA-1 hash of a key, or of one of a member's virtual nodes.
 //!
-//! The circle has 2^160 positions and is cut into P equal arcs, the partitions. SHA-1 is not for secrecy: a client that
-//! chooses keys can choose their partition, and could with any public hash.
+//! The circle has 2^160 positions and is cut into P equal arcs, the partitions. SHA-1 is not used for security: a
+//! client that chooses keys can choose their partition, and could with any public hash.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use roundtable_core::id::{NodeId, PartitionId};
 /// The maximum number of partitions of a ring.
 pub const MAX_PARTITIONS: u32 = 4096;
 
-/// A position on the circle of 2^160 positions.
+/// The position of a key or a virtual node on the hash circle: a SHA-1 hash of 160 bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RingPosition([u8; 20]);
 

@@ -1,5 +1,5 @@
 //! A cache of the last rings that this process has built. A ring of a thousand partitions or members takes milliseconds
-//! to build, and every task that moves a block needs the same one.
+//! to build, and every task that moves a dataset block needs the same ring.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

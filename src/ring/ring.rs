@@ -1,4 +1,4 @@
-//! The ring: an immutable map position -> partition -> replica set.
+//! The ring: an immutable map from a key's position to its partition, and from a partition to the members that hold it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,8 @@ pub const MIN_WEIGHT: u32 = 1;
 /// is passed anyway counts as 1.
 pub const MAX_WEIGHT: u32 = 65_536;
 
-/// Assigns partitions to members. Immutable, cheap to clone, equal for equal members.
+/// Assigns partitions to members. A ring is immutable and cheap to clone, and the same members always give the same
+/// ring.
 ///
 /// Guarantees, for P partitions and n members of which N = min(`replicas`, n) hold each partition:
 /// - the order of the members does not matter, only their set;
@@ -33,18 +34,18 @@ pub const MAX_WEIGHT: u32 = 65_536;
 /// A member cannot hold a partition twice. So the share of a member that is much heavier than the others is capped at
 /// P, and the lighter ones share the rest by their weights.
 ///
-/// In a ring of [`Ring::spread`], the failure domains decide a member's share, which may be up to twice its weighted
-/// one. Their rule outranks the bounds. From level 7 on, a member there owns no more than its share, rounded up, as far as
-/// the replica sets allow.
+/// In a ring built by [`Ring::spread`], zones and machines decide a member's share, which may be up to twice its
+/// weighted share. Keeping replicas in different zones or on different machines takes priority over the bounds. From
+/// level 7 on, a member there owns no more than its share, rounded up, as far as the replica sets allow.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ring(Arc<Inner>);
 
 #[derive(PartialEq, Eq)]
 struct Inner {
     partitions: PartitionCount,
-    /// The members, ascending and distinct.
+    /// The members' ids, in ascending order and without duplicates.
     members: Vec<NodeId>,
-    /// Members per partition: min(replicas, members).
+    /// The number of members that hold each partition: the replica count, or the number of members if that is smaller.
     width: usize,
     /// The replica sets of all partitions in a row. That of partition p is `replicas[p * width..][..width]`: the owner,
     /// then the others in clockwise order.

@@ -1,15 +1,16 @@
 //! Spreads the replicas of each partition over failure domains: zones or machines.
 //!
-//! **Rule.** The first of these that is possible applies: one replica per zone, one per machine, two per zone, two per
-//! machine. Zones count only if every member names one. A rule is not possible if there are too few domains, or if a
-//! member would hold more than twice its share: with 4, 4 and 1 nodes, the single node would hold everything, and its
-//! memory limit would stop all writes.
+//! **Rule.** Of the following rules, the first that is possible applies: one replica per zone, one per machine, two per
+//! zone, two per machine. Zones count only if every member names one. A rule is not possible if there are too few
+//! domains, or if a member would hold more than twice its share: with 4, 4 and 1 nodes, the single node would hold
+//! everything, and its memory limit would stop all writes.
 //!
-//! With five replicas, two may be lost with one zone. So there, two per zone comes before one per machine.
+//! With five replicas, two may be lost with one zone. So with five replicas, two per zone comes before one per machine.
 //!
-//! **Two zones.** One of them must hold the majority of a partition. From [level](roundtable_core::level) 6 of the swarm's
-//! protocol, the zone with less weight gets only a minority of each partition, so that it may fail. And within a zone,
-//! machines get as few replicas as possible. Zones of equal weight follow the rules above.
+//! **Two zones.** One of them must hold the majority of a partition. From [level](roundtable_core::level) 6 of the
+//! swarm's protocol, the zone with less weight gets only a minority of each partition, so that the swarm survives the
+//! failure of that zone. And within a zone, machines get as few replicas as possible. Zones of equal weight follow the
+//! rules above.
 //!
 //! Nodes of different releases must compute the same ring. So these rules are fixed: the rule for two zones by level 6,
 //! and all others by level 2.
@@ -22,24 +23,26 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 
-/// The share of a member that holds every partition.
+/// The share of a member that holds every partition. Shares are fixed-point numbers, in which this stands for 1.
 pub(super) const WHOLE: u64 = 1 << 20;
 /// The most that a rule may multiply a member's share by.
 const MAX_EXCESS: u64 = 2;
 
-/// A rule that limits the replicas in each failure domain. It names members by their indexes in the ring.
+/// A rule that limits how many replicas of a partition may be in each zone or on each machine. It names members by
+/// their indexes in the ring.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// The two domains of each member, as indexes into `most`: its zone, and its machine. If the rule has only one kind
-    /// of domain, both indexes stand for the same members.
+    /// For each member, its two failure domains as indexes into `most`: its zone, and its machine. If the rule limits
+    /// only zones or only machines, both indexes stand for the same group of members.
     domains: Vec<[usize; 2]>,
-    /// The most replicas of a partition in each domain.
+    /// For each failure domain, the most replicas of one partition that it may hold.
     most: Vec<usize>,
-    /// The part of all partitions that each member holds, in units of 1/[`WHOLE`].
+    /// For each member, the fraction of all partitions that it should hold, in units of 1/[`WHOLE`].
     pub(super) shares: Vec<u64>,
 }
 
-/// Members that fail together, and the most replicas of a partition among them.
+/// A failure domain with its limit: the indexes of the members that may fail together, and the most replicas of one
+/// partition that they may hold.
 type LimitedDomain = (Vec<usize>, usize);
 
 impl Spread {

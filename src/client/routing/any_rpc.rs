@@ -13,13 +13,14 @@ use roundtable_net::future::{Boxed, boxed};
 use roundtable_net::{NodeEnd, RedialState, Rpc};
 use roundtable_wire::{Request, Response, RpcError};
 
-/// Any network: the links of a connection, the queue of a node, or the simulator.
+/// An [`Rpc`] whose type is hidden. It may send requests over the links of a connection, through the queue of a local
+/// node, or in the simulator.
 #[derive(Clone)]
 pub struct AnyRpc(Arc<dyn DynRpc>);
 
 type RpcResult = Result<Response, RpcError>;
 
-/// [`Rpc`] with boxed futures.
+/// A version of [`Rpc`] with boxed futures, so that it can be a trait object.
 trait DynRpc: Send + Sync {
     fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, RpcResult>;
     fn call_with_soft_timeout(

@@ -37,7 +37,7 @@ pub(crate) async fn ask<A: Listed>(
     A::answer_in(response.await?).ok_or_else(unexpected)
 }
 
-/// The state of one request to a node.
+/// The state of one request to a node, across its retries.
 struct PendingCall<'a> {
     client: &'a ClientState,
     options: &'a CallOptions,

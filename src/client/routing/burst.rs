@@ -1,7 +1,8 @@
-//! Keeps the cost of many calls in one task linear.
+//! Keeps the cost linear when one task runs many of the client's calls concurrently.
 //!
-//! Tokio lets a task complete 128 waits in one poll, and wakes it again for the others. `join_all` doesn't know that
-//! budget, and polls all its ready calls each time. So 50,000 calls would take ten million polls, and miss their deadlines.
+//! Tokio lets a task complete 128 waits in one poll, and wakes it again for the remaining waits. `join_all` doesn't
+//! know that budget, and polls all its ready calls each time. So 50,000 calls would take ten million polls, and miss
+//! their deadlines.
 
 use std::future::poll_fn;
 use std::mem::replace;

@@ -1,7 +1,8 @@
 //! Runs a future in a task, so that it goes on while its caller doesn't poll it.
 //!
 //! An application may leave a future unpolled for any time, as `buffer_unordered` does during the body of its loop. If
-//! that future holds room in a send window or a sequence number, other calls would wait for it all that time.
+//! that future is a write that holds a sequence number, or a place among the limited writes in flight, other calls
+//! would wait for it all that time.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -16,8 +17,8 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
 use roundtable_net::future::Boxed;
 
-/// A guard that drops the work at once. An abort of its task alone would let the work send a request after its caller
-/// has cancelled it.
+/// A guard that drops a spawned future as soon as the guard is dropped. Aborting the future's task is not enough,
+/// because the future could still send a request after its caller has cancelled it.
 struct CancelOnDrop<T>(Arc<Mutex<Option<Boxed<'static, T>>>>);
 
 impl<T> Drop for CancelOnDrop<T> {

@@ -1,4 +1,4 @@
-//! Lists named things, such as locks and datasets: partition by partition, and page by page.
+//! Lists the swarm's named items, such as locks and datasets, by reading each partition page by page.
 
 use futures::future::OptionFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};

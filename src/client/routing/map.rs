@@ -1,7 +1,7 @@
-//! Which partition has which keys, as far as a client knows.
+//! Finds the partition of a key, as far as a client knows the swarm's partitions.
 //!
-//! A swarm grows by splitting each partition in two, and the *depth* counts those splits
-//! (`roundtable_ring::Growth`). A view has the partitions at the depth that all have reached. A partition that
+//! A swarm grows by splitting each partition in two, and the *depth* counts those splits (`roundtable_ring::Growth`). A
+//! *view*, a node's description of the swarm, has the partitions at the depth that all have reached. A partition that
 //! has split since then refuses a request for the earlier depth, and so the client learns of each split.
 
 use std::collections::BTreeSet;
@@ -15,12 +15,12 @@ use roundtable_ring::{Division, Growth, RingPosition, Span};
 use roundtable_state_machine::{KeyBytes, Query, QueryResult};
 use roundtable_wire::SwarmView;
 
-/// A partition of a given swarm, at one depth.
+/// Names a partition: its swarm, and its range of key hashes. After a split, each half has another `PartitionRef`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionRef {
     /// The swarm that has the partition.
     pub swarm: SwarmId,
-    /// The partition's arc of the ring.
+    /// The partition's range of key hashes.
     pub span: Span,
 }
 
@@ -43,14 +43,14 @@ impl PartitionRef {
     }
 }
 
-/// A view by which requests can be routed.
+/// A node's view of the swarm's members and leaders, with what the client needs to find the partition of each key.
 #[derive(Debug, Clone)]
 pub struct Map {
     pub(crate) view: SwarmView,
     /// How far the swarm has got in doubling its partitions.
     pub growth: Growth,
     division: Division,
-    /// The partitions that are known to be split although the view doesn't say so yet.
+    /// The partitions that the client knows to be split, although the view still lists them as whole.
     pub(crate) split: BTreeSet<Span>,
 }
 
@@ -112,10 +112,11 @@ impl Map {
     }
 }
 
-/// The entries of a page, in the order of their names, and whether more follow.
+/// One page of a listing: its (name, value) entries in the order of their names, and whether more pages follow.
 pub(crate) type Page<T> = (Vec<(Vec<u8>, T)>, bool);
 
-/// Takes a page from a response.
+/// A function that extracts a listing's page from a response: the entries, and whether more follow. It returns `None`
+/// for a response of another kind.
 pub(crate) type ReadPage<T> = fn(QueryResult) -> Option<(Vec<(KeyBytes, T)>, bool)>;
 
 impl PartitionRef {

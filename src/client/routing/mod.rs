@@ -1,13 +1,14 @@
-//! Sends each request to the owner of its key, and retries it until it has a response.
+//! Sends each request to the leader of the partition that has its key, and retries until there is a response.
 //!
-//! A *view* is a node's description of the swarm: its members, and the leader of each partition. Begin with these:
+//! A *view* is a node's description of the swarm: its members, and the leader of each partition. Begin with these
+//! modules:
 //!
 //! - `map` finds the partition of a key in a view.
 //! - `router` caches the view, and chooses the node for each attempt.
 //! - `call` runs one operation: it sends the request, follows redirects, and retries with backoff (`retries`).
 //! - `session` gives writes their sequence numbers, so that a partition applies each once.
 //!
-//! The others serve those:
+//! The remaining modules support these four:
 //!
 //! | modules | job |
 //! |---|---|

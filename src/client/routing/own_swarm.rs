@@ -6,12 +6,14 @@
 //! client's own swarm only restarts.
 //!
 //! **Rules.** A client's *own* swarm is that of its latest view. A running process changes its swarm or its secret only
-//! on these facts. The table also has the rules of other files, so that they stand in one place. Each move of a client
-//! is logged as a warning.
+//! in the cases below. The table also has the rules of other files, so that they stand in one place. Each move of a
+//! client is logged as a warning.
 //!
-//! | process | what it does | on which fact | file |
+//! | process | what it does | when | file |
 //! |---|---|---|---|
-//! | a new client or a new node with a ticket or login | enters another swarm than the ticket's | that swarm has the ticket's swarm among its ancestors, or can't tell, or the ticket's swarm was in memory | this one, `node/protocol/same_name/seeds.rs` |
+//! | a new client or a new node with a ticket or login | enters another swarm than the ticket's | that swarm has the
+//! ticket's swarm among its ancestors, or can't tell, or the ticket's swarm was in memory | this one,
+//! `protocol/same_name/seeds.rs` |
 //! | any client | follows another swarm | a member with data has moved there, which it does only when its own swarm is empty, and so dissolves | this one |
 //! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
 //! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
@@ -21,8 +23,10 @@
 //! | a client with the secret of this machine | takes the rotated secret | a node of this machine has it | `net/discovery/rendezvous.rs` |
 //! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has started on this machine | `node/local_nodes.rs`, `connection/follow.rs` |
 //! | a member | takes the rotated secret | a member of its swarm sends it | `node/runtime/access.rs` |
-//! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `node/protocol/same_name/mod.rs` |
-//! | a watch, a waiter for a lock, `register` without a command, `serve` | ends, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
+//! | a member | joins another swarm | its own is empty and dissolves, or all other members have left |
+//! `protocol/same_name/mod.rs` |
+//! | a watch, a waiter for a lock, `register` without a command, `serve` | exits, to be started with a new secret |
+//! nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
 //! A copy has the name and the secret of its original only if it has taken over: see `backup/original.rs`. A command
 //! chooses its swarm by the rules of `cli/connect/choice.rs`.
@@ -52,7 +56,7 @@ use tracing::warn;
 /// Timeout of the question where a swarm comes from.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The swarm of a client.
+/// Tracks which swarm the client belongs to, and decides whether it may move to another swarm with the same name.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 
@@ -60,13 +64,16 @@ pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    /// The swarms of the client's tickets. They bind it until it has a view.
+    /// The swarms that the client's tickets name. Until the client has its first view, it may enter only these swarms
+    /// or their successors.
     wanted: BTreeSet<SwarmId>,
-    /// The last swarm that has responded in their place, and continues none of them.
+    /// The last swarm that responded instead of the tickets' swarms, and is not a successor of any of them.
     stranger: Option<SwarmId>,
-    /// Since when the only swarm that responds is one that the client doesn't follow, or not yet.
+    /// Since when the only swarm that responds has been another swarm than the client's own, to which the client has
+    /// not moved.
     replaced_at: Option<Timestamp>,
-    /// The check whether this swarm's members are silent. It runs while a restored copy responds.
+    /// The check whether all members of the client's own swarm are unreachable. It runs while a restored copy of that
+    /// swarm responds.
     silence_check: Option<SilenceCheck>,
 }
 
@@ -76,7 +83,7 @@ impl OwnSwarm {
         lock(&self.0).wanted = wanted;
     }
 
-    /// The swarm that has responded in the place of those.
+    /// The unrelated swarm that has responded instead of the tickets' swarms, if any.
     pub(crate) fn stranger(&self) -> Option<SwarmId> {
         lock(&self.0).stranger
     }

@@ -1,4 +1,4 @@
-//! Sends the lock renewals for one node in one message.
+//! Bundles a client's lock renewals for the same node into one message.
 //!
 //! Each renewal is a call of its own, with its own sequence number, retries and redirects; only the first attempt is
 //! shared. The responses to that attempt arrive together, once the last is known. So a partition that has moved doesn't
@@ -16,14 +16,14 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_net::Rpc;
 use roundtable_wire::{MAX_RENEWALS, Renewal, Request, Response, RpcError};
 
-/// Requests that wait to be sent.
+/// The lock renewals that wait to be bundled into one message for each node.
 #[derive(Debug, Default)]
 pub(crate) struct RenewalOutbox {
     waiting: Mutex<Vec<WaitingRequest>>,
     filled: Notify,
 }
 
-/// One request, and the channel for its response.
+/// One lock renewal in the outbox, and the channel for its response.
 #[derive(Debug)]
 struct WaitingRequest {
     to: NodeId,
@@ -32,7 +32,7 @@ struct WaitingRequest {
     response: oneshot::Sender<Result<Response, RpcError>>,
 }
 
-/// Requests for one node.
+/// The lock renewals that are sent to one node in one message.
 #[derive(Debug)]
 pub(crate) struct Bundle {
     to: NodeId,

@@ -18,7 +18,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(5);
 /// The longest backoff before a retry.
 pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
-/// What a request keeps from one attempt to the next.
+/// The state of a request's retries: its deadline, its backoff, and what earlier attempts have shown.
 pub(super) struct Retries {
     pub(super) deadline: Timestamp,
     /// How long an attempt waits for its response, so that a silent node doesn't use up the whole deadline.
@@ -26,7 +26,8 @@ pub(super) struct Retries {
     pub(super) backoff: Backoff,
     /// Why the last attempt failed.
     pub(super) last_error: Error,
-    /// Whether an attempt that changes something was sent and got no response.
+    /// Whether the request may have been applied, because an attempt that changes something was sent and got no
+    /// response.
     pub(super) maybe_applied: bool,
 }
 

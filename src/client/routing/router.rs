@@ -49,39 +49,46 @@ const GROWING_VIEW: Duration = Duration::from_secs(1);
 const SLOW_RESPONSE: Duration = Duration::from_millis(20);
 /// The shortest time between two views that slow responses lead to.
 const SLOW_VIEW_INTERVAL: Duration = Duration::from_secs(2);
-/// The same for a client within a node, which gets a view without any network.
+/// The shortest time between two views that slow responses lead to, for a client within a node, which gets a view
+/// without any network.
 const SLOW_VIEW_INTERVAL_IN_NODE: Duration = Duration::from_millis(250);
 
-/// A client's knowledge of where to send requests.
+/// Chooses the node for each of a client's requests, from a cached view of the swarm's members and the partitions'
+/// leaders.
 pub(crate) struct Router {
     pub(crate) rpc: AnyRpc,
     clock: Clock,
     pub(crate) rng: Mutex<StdRng>,
     pub(crate) own: OwnSwarm,
-    /// The task that renews the client's locks. They are lost when the client follows another swarm.
+    /// The task that renews the client's locks. The router tells it that all locks are lost when the client moves to
+    /// another swarm.
     keeper: Arc<LeaseRenewer>,
     routes: Mutex<RouteCache>,
-    /// Held while a view is requested: one request at a time.
+    /// A lock that is held while the client requests a new view of the swarm, so that only one request is in flight.
     refreshing: tokio::sync::Mutex<()>,
 }
 
-/// The cached view, and what responses have taught the client since.
+/// The client's cached view of the swarm, and the corrections that it has learned from responses since.
 #[derive(Default)]
 struct RouteCache {
     view: Option<Arc<Map>>,
-    /// The members of this view and of earlier ones that serve no data now, and have not left; the latest first.
+    /// The members in the current view or an earlier one that serve no data now but have not left, the latest first.
+    /// The client dials them if it has no link at all.
     absent: Vec<MemberView>,
     /// The known leader of each partition, by the partition's id.
     leaders: Vec<Option<NodeId>>,
-    /// Whether a node has contradicted the view. Every call then requests a new one first.
+    /// Whether a node's response has contradicted the cached view. Every call then requests a new view before it
+    /// continues.
     is_stale: bool,
-    /// When the last view was requested.
+    /// When the client last requested a view of the swarm.
     requested_at: Option<Timestamp>,
     /// The shortest time that a request for a view has taken.
     view_latency: Option<Duration>,
-    /// Whether a response was slow. The next call then requests a new view, while the others go on with this one.
+    /// Whether a response was so slow that the leader may have changed. The next call then requests a new view, while
+    /// other calls continue with the cached one.
     needs_refresh: bool,
-    /// The number of requests that nodes have had to forward, and since when they are counted.
+    /// The number of requests that the client had to send through another node for lack of a link with the leader, and
+    /// when the count began. It restarts every second.
     forwarded: (u32, Option<Timestamp>),
 }
 
@@ -124,33 +131,35 @@ impl RouteCache {
     }
 }
 
-/// How a linked node is related to the client's swarm. The closest relation comes first.
+/// How a linked node is related to the client's swarm. The variants are ordered from the closest relation to the most
+/// distant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Relation {
     Member,
-    /// Only an earlier view lists it. A node that has restarted doesn't remember the members without data.
+    /// The node is a member only in an earlier view. It may still be one, because a restarted node doesn't remember the
+    /// members without data, and omits them from its view.
     EarlierMember,
     Stranger,
 }
 
-/// Nodes that one call has asked without success.
+/// The nodes to which one call has sent its request without success.
 #[derive(Debug, Default)]
 pub(crate) struct Tried {
-    /// The nodes that it has asked in this round. They are forgotten when the call backs off.
+    /// The nodes that the call has tried since its last backoff.
     pub(crate) in_round: BTreeSet<NodeId>,
     /// The nodes that were unreachable, did not respond, or were not serving. They are asked again only if no other
     /// node is left.
     pub(crate) avoided: BTreeSet<NodeId>,
-    /// Whether the call has backed off before.
+    /// Whether the call has waited for a backoff at least once.
     pub(crate) has_backed_off: bool,
 }
 
-/// The node to ask next.
+/// The router's choice of a node for a call's next attempt, or the reason why there is none.
 pub(crate) enum NextNode {
     Node(NodeId),
-    /// Every linked node was asked in this round.
+    /// The call has tried every linked node since its last backoff.
     AllTried,
-    /// No node is linked.
+    /// The client has no link with any node.
     NoLink,
 }
 

@@ -1,9 +1,9 @@
 //! Backpressure for writes: a client sends them to a node only as fast as that node responds. See
 //! [`roundtable_wire::overload`].
 //!
-//! A *send window* limits the writes in flight to one node. The other writes wait in this process. There they use no
-//! link, other callers can overtake them, and they are certainly not applied. A node queues the writes that it forwards
-//! in the same way.
+//! A *send window* limits the writes in flight to one node. The other writes wait in this process. While they wait,
+//! they use no link, other callers can overtake them, and they are certainly not applied. A node queues the writes that
+//! it forwards in the same way.
 //!
 //! Each `Node::client()` and each connection of a port has its own queue within the window; for the leader, they are
 //! one client. Waits for a change need no room in a window: links and nodes count them separately.
@@ -38,19 +38,21 @@ const MAX_WRITES: usize = 3072;
 /// The number of queues from which the idle ones are dropped when a new one is added.
 const MAX_IDLE_QUEUES: usize = 256;
 
-/// The writes to one node.
+/// The writes that wait for, or are in flight to, one node, and that node's recent response times.
 struct NodeQueue {
     writes: WriteQueue<oneshot::Sender<Pass>>,
     latencies: ResponseTimes,
 }
 
-/// How long a node takes to respond, by rounds. A round ends with the first response to a write that was sent in it.
+/// How long a node has recently taken to respond to writes. Time is divided into rounds of about one round trip: a
+/// round ends with the first response to a write that was sent during it.
 #[derive(Debug, Default, Clone, Copy)]
 struct ResponseTimes {
     round_began: Timestamp,
-    /// The last three rounds that have ended, latest first: when each began, and the longest time of a write sent in it.
+    /// The last three rounds that have ended, the latest first. Each has its start, and the longest response time of a
+    /// write that was sent during it.
     rounds: [(Timestamp, Duration); 3],
-    /// Whether the last write that ended got a response. `None`: none has ended yet.
+    /// Whether the last finished write to the node got a response. `None`: no write has finished yet.
     is_responding: Option<bool>,
 }
 
@@ -74,16 +76,18 @@ impl ResponseTimes {
     }
 }
 
-/// The writes of one sender, by the node that they go to.
+/// Limits the writes that one sender has in flight to each node, and queues the others. The sender is a client, or a
+/// node that forwards writes.
 pub struct SendWindows {
     queues: Mutex<VecMap<NodeId, NodeQueue>>,
     limits: QueueLimits,
     clock: Clock,
-    /// A callback for each write that is refused here as overloaded.
+    /// A callback that runs for each write that the sender itself refuses as overloaded, without sending it.
     pub(crate) on_refusal: Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>,
 }
 
-/// A write's place in a window: it is still queued, or may be sent. Dropping it lets the next write go.
+/// A write's place in the send window of a node: the write is either still queued, or may be sent. Dropping the permit
+/// lets the next queued write proceed.
 #[derive(Debug)]
 pub struct SendPermit<'a> {
     windows: &'a SendWindows,
@@ -91,7 +95,7 @@ pub struct SendPermit<'a> {
     waiting: Option<(QueuePosition, oneshot::Receiver<Pass>)>,
     pass: Option<Pass>,
     end: WriteEnd,
-    /// Whether the write got a response. `None`: it was not sent, or was cancelled.
+    /// Whether the write got a response. `None`: the write was not sent, or was cancelled.
     has_response: Option<bool>,
 }
 

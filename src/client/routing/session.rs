@@ -1,12 +1,13 @@
-//! The client's half of exactly-once writes: their sequence numbers.
+//! Gives a client's writes their sequence numbers, by which a partition recognises retries and applies each write
+//! exactly once.
 //!
 //! A write is *settled* once the client will not send it again. Until then, its partition remembers the reply, and
 //! returns it to a retry.
 //!
 //! Writes are numbered per partition, because a partition remembers only [`MAX_REMEMBERED`] replies of a session: with
 //! one sequence for all, a partition without quorum would block the writes to every other. A partition's sequence
-//! continues when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is
-//! meant could take a write for the retry of an older one.
+//! continues when its swarm dissolves into another. If the sequence restarted, a node that isn't told which of the two
+//! swarms is meant could take a write for the retry of an older one.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -20,16 +21,19 @@ use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_state_machine::{MAX_REMEMBERED, Origin};
 
-/// The sequence numbers of one session.
+/// A client's session: a random id, and the sequence numbers of its writes in each partition. Together they let a
+/// partition recognise a retry.
 #[derive(Debug)]
 pub(crate) struct Session {
     id: SessionId,
     windows: Mutex<VecMap<PartitionId, Window>>,
-    /// Notified when a partition has a free number again.
+    /// Wakes the writes that wait for a sequence number, when a partition's limit on unfinished writes allows another
+    /// one.
     settled: Notify,
 }
 
-/// The sequence numbers of a session in one partition.
+/// The sequence numbers of a session in one partition: the next free number, and the numbers of the writes that the
+/// client may still retry.
 #[derive(Debug, Default)]
 struct Window {
     next: u64,
@@ -103,8 +107,8 @@ impl Session {
     }
 }
 
-/// The sequence number of a write that is not settled. Dropping it settles the write, whether that has succeeded,
-/// failed or was cancelled.
+/// The sequence number of a write that the client may still retry. Dropping this value *settles* the write, whether it
+/// has succeeded, failed or was cancelled: the partition may then forget its reply.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     session: Arc<Session>,

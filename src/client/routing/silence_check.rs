@@ -4,10 +4,10 @@
 //! **Problem.** A missing link with a member says little: after a rolling restart or a pause of the process, the copy
 //! may only have responded first. The client would write to the copy, and hold locks there, while the original serves.
 //!
-//! **Method.** A task dials every member with data anew. The swarm is *silent* once none has responded for [`SILENCE`]
-//! after the last of those dials has begun. The task goes on dialling, so that this is still true when the client
-//! moves. It ends after a response, after a pause of the process, and when the client no longer asks. The next call of
-//! [`SilenceCheck::is_silent`] starts it again.
+//! **Method.** A task dials every member with data again. The swarm is *silent* once no member has responded for
+//! [`SILENCE`] after the last of those dials has begun. The task goes on dialling, so that the result is still current
+//! when the client moves. It ends after a response, after a pause of the process, and when the client no longer asks.
+//! The next call of [`SilenceCheck::is_silent`] starts it again.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The time without a call of [`SilenceCheck::is_silent`] after which the task ends.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The check of one swarm. Dropping it ends its task.
+/// A background check whether all members of the client's swarm are unreachable. Dropping it ends its task.
 #[derive(Debug, Default)]
 pub(super) struct SilenceCheck {
     task: JoinSet<()>,
@@ -43,7 +43,7 @@ pub(super) struct SilenceCheck {
 #[derive(Debug, Default)]
 struct State {
     asked_at: Timestamp,
-    /// The time of the last poll, if the swarm was silent then.
+    /// When the task last checked its dials, if no member had responded for long enough by then.
     silent_at: Option<Timestamp>,
     has_warned: bool,
 }

@@ -1,5 +1,5 @@
-//! Keeps a standalone client's view current, also while it sends nothing. A client within a node gets its views from
-//! that.
+//! Keeps a standalone client's view of the swarm current, even while the client sends no requests. A client within a
+//! node doesn't need this, because it gets its views from that node.
 //!
 //! **Problem.** A node forwards requests, so nothing tells its client of new members. When that node fails, the client knows
 //! no other address.

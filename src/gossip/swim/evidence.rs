@@ -1,13 +1,14 @@
-//! What it takes to declare a member dead.
+//! Decides when there is enough evidence to declare a member dead.
 //!
 //! **Problem.** In SWIM, a reported death is final. A node that was cut off considers all others dead. When it returns
-//! and reports that, they would believe it of each other.
+//! and reports their deaths, each of them would believe that the others are dead.
 //!
 //! **Method.** A node declares a member dead only when it has suspected that member itself for long enough. A reported
 //! death is at most a suspicion, and a working link outranks it.
 //!
-//! A machine refuses connections to a process that has ended. So the suspicion is short if a link has just broken, and
-//! both this node and another one are refused. One refusal is not enough: a firewall between two nodes looks the same.
+//! A machine refuses connections to a process that has exited. So the suspicion is short if a link has just broken, and
+//! both this node and another node are refused when they dial the member. One refusal is not enough: a firewall between
+//! two nodes looks the same.
 
 use std::time::Duration;
 
@@ -21,10 +22,12 @@ use roundtable_core::time::Timestamp;
 /// Time to refute a suspicion, for a member whose machine refuses connections.
 const REFUSED_GRACE: Duration = Duration::from_secs(1);
 
-/// Whose connections a member's machine has refused since that member's link with this node broke.
+/// Which nodes were refused when they dialled a member, since that member's link with this node broke. Refused
+/// connections are evidence that the member's process has exited.
 #[derive(Debug)]
 pub(super) struct Refusals {
-    /// The time after which a refusal no longer counts: it says nothing about that break.
+    /// The time after which a refused connection no longer counts, because it is too late to say anything about the
+    /// broken link.
     pub(super) until: Timestamp,
     this_node: bool,
     another: bool,

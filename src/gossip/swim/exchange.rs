@@ -1,12 +1,13 @@
-//! Lists of members, exchanged only between nodes whose lists differ.
+//! Compares the lists of members of two nodes, and exchanges the lists only if they differ.
 //!
 //! **Problem.** Gossip repeats each change a limited number of times, so a node that was cut off or is new needs the
-//! whole list. If all pairs of neighbours exchanged it, a start of n nodes would cost n^3 entries.
+//! whole list. If all pairs of neighbours exchanged their lists, a start of n nodes would cost n^3 entries.
 //!
-//! **Method.** On a new link, each side sends its own entry and a [`Fingerprint`] of what it knows of all others. If
-//! the fingerprints differ, the node that knows fewer members offers its list to the other one and gets that one's
-//! list, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few exchanges it knows what most
-//! other nodes know, and the next comparison with them finds no difference. A lost message delays this by one period.
+//! **Method.** On a new link, each side sends its own entry and a [`Fingerprint`] of what it knows about all other
+//! members. If the fingerprints differ, the node that knows fewer members offers its list to the other one and gets the
+//! other list in return, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few exchanges it
+//! knows what most other nodes know, and the next comparison with them finds no difference. A lost message delays this
+//! by one period.
 //!
 //! Two things need no list, because each neighbour's own entry shows them at once: which neighbours are alive, and that
 //! a node which is listed as dead is running.

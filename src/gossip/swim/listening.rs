@@ -1,9 +1,10 @@
-//! A node that learns the members without becoming one.
+//! Lets a node learn the swarm's members without becoming a member itself.
 //!
-//! A joiner may need to know the swarm before it can choose its weight, and binaries below level 3 must never hear of a
-//! member of weight 0: they would give it replicas. Such a node *listens*. It sends nothing about itself, probes nobody
-//! and accuses nobody. Members introduce themselves to it every second, as to any linked node that they don't know, and
-//! it asks for their list if the fingerprints differ. All released binaries respond to that request.
+//! A joining node may need to know the swarm before it can choose its weight, and binaries below level 3 must never
+//! hear of a member of weight 0: they would give it replicas. So the joining node first only *listens*. It sends
+//! nothing about itself, probes nobody and accuses nobody. Members introduce themselves to it every second, as to any
+//! linked node that they don't know, and it asks for their list if the fingerprints differ. All released binaries
+//! respond to that request.
 
 use foca::Foca;
 use rand::SeedableRng;
@@ -15,11 +16,11 @@ use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
 
-/// The state of a node that listens.
+/// The state of a node that only listens to gossip: it learns the members, but has not announced itself as one.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
-    /// How many other members were in the fingerprint of the last introduction. `None`: no member has introduced itself
-    /// yet.
+    /// The number of members in the last fingerprint that a member sent to this node, not counting that member and this
+    /// node. `None`: no member has introduced itself yet.
     others: Option<usize>,
 }
 

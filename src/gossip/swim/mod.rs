@@ -1,4 +1,5 @@
-//! The state machine of membership. It passes inputs to foca, and turns foca's state into our members.
+//! The state machine that keeps the list of members. It passes its inputs to foca, the SWIM library, and turns foca's
+//! state into [`Member`] records.
 
 mod evidence;
 mod exchange;
@@ -66,53 +67,55 @@ pub struct Membership {
     fingerprint: Fingerprint,
     /// The members and joining nodes that have a link with this node.
     links: BTreeSet<NodeId>,
-    /// The nodes whose list may differ from this node's, each with the number of comparisons that are left.
+    /// The nodes whose list of members may differ from this node's, each with the number of times that this node will
+    /// still compare the lists.
     differing: BTreeMap<NodeId, u8>,
-    /// How many more times this node may send its whole list in this announce period.
+    /// How many more times this node may send its whole list of members unasked in the current announce period.
     offers: usize,
-    /// Members whose link broke, and when to suspect them if it is not restored.
+    /// The members whose link broke, each with the time at which it becomes suspect if the link is not restored.
     suspect_at: BTreeMap<NodeId, Timestamp>,
-    /// The members that this node suspects itself.
+    /// The members that this node suspects on its own evidence, rather than only from gossip.
     suspected: BTreeMap<NodeId, Suspicion>,
-    /// For each member whose link has just broken: which nodes its machine has refused since.
+    /// For each member whose link has just broken, the nodes whose connections that member's machine has refused since.
     refusals: BTreeMap<NodeId, Refusals>,
-    /// foca's timers, in order. The number distinguishes equal times.
+    /// The timers that foca has set, keyed by their due time and a sequence number that distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
     timers_set: u64,
     next_announce: Timestamp,
     next_exchange: Timestamp,
-    /// The level of the swarm.
+    /// The swarm's level: the version of the protocol that all members use.
     level: Level,
     tombstones: Tombstones,
     /// The state of gossip in a large swarm. `None`: the swarm is small.
     sparse: Option<Sparse>,
-    /// The state of a node that only listens. `None`: the node is a member.
+    /// Set while this node only listens to gossip, and has not announced itself. `None`: the node is a member.
     listening: Option<Listening>,
-    /// Before this time, the node neither suspects a member for its link nor declares it dead.
+    /// Before this time, this node neither suspects a member because of a missing link nor declares a member dead.
     accuses_from: Timestamp,
     /// Before this time, the node starts no probe.
     probes_from: Timestamp,
     outputs: VecDeque<Output>,
 }
 
-/// A member, and how long it is remembered.
+/// A member, and the time at which this node will forget it.
 #[derive(Debug)]
 struct Record {
     member: Member,
-    /// When to forget a departed member; `NEVER` while it is present.
+    /// When to forget a member that has died or left. This is `NEVER` while the member is alive or suspect.
     forget_at: Timestamp,
 }
 
 /// This node's own suspicion of a member.
 #[derive(Clone, Copy)]
 struct Suspicion {
-    /// When the member is declared dead, unless it has raised one of its numbers below by then.
+    /// When the member is declared dead, unless it has refuted the suspicion by then, by raising its `incarnation` or
+    /// `refutation` number.
     deadline: Timestamp,
     incarnation: u64,
     refutation: u16,
 }
 
-/// What foca has asked for during an input: packets to send, and timers to set.
+/// The packets to send and the timers to set that foca, the SWIM library, has asked for while it handled an input.
 #[derive(Debug, Default)]
 struct Effects {
     packets: Vec<(NodeId, Vec<u8>)>,

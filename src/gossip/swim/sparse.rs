@@ -3,13 +3,13 @@
 //! **Problem.** SWIM probes and gossips at random, so it needs a link with every member.
 //!
 //! **Method.** As in Rapid (L. Suresh et al., "Stable and Consistent Membership at Scale with Rapid", 2018), the
-//! members form several cycles, each in another order. A member's *neighbours* are next to it in a cycle. That relation
-//! is mutual, a join changes few of its pairs, and any two members are a few steps apart. Neighbours keep a link, whose
-//! heartbeats take the place of probes. Each member passes every change on to its neighbours, once.
+//! members form several cycles, each in another order. A member's *neighbours* are the members next to it in a cycle.
+//! That relation is mutual, a join changes few of its pairs, and any two members are a few steps apart. Neighbours keep
+//! a link, whose heartbeats take the place of probes. Each member passes every change on to its neighbours, once.
 //!
 //! A missing link raises a suspicion only for a neighbour, or a member that stands in for one. So other links may close
-//! at any time. A node that runs late accuses no member for a while: the others have probably closed their links
-//! because of its own silence.
+//! at any time. A node that misses its own deadlines, for lack of CPU, neither suspects a member nor declares one dead
+//! for a while: the other nodes have probably closed their links because this node was silent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use roundtable_core::member::{MemberState, SMALL_SWARM};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
-/// The number of cycles. Each orders the members by another quarter of their public keys.
+/// The number of cycles from which neighbours are chosen. Each cycle orders the members by another quarter of their
+/// public keys.
 const CYCLES: usize = 4;
 /// Least time between two messages with changes.
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,15 +42,16 @@ const ACCUSATION_DELAY: Duration = Duration::from_secs(5);
 /// The most that an accusation is postponed, even if the node is always late.
 const MAX_ACCUSATION_DELAY: Duration = Duration::from_secs(30);
 
-/// The state of gossip in a large swarm.
+/// The state of gossip in a large swarm, where a node gossips only with a few members, its *neighbours*.
 #[derive(Debug, Default)]
 pub(super) struct Sparse {
-    /// The neighbours among the present members, each with the last time at which it was linked or new.
+    /// This node's neighbours among the present members, each with the time at which it became a neighbour or last lost
+    /// its link.
     pub(super) neighbours: VecMap<NodeId, Timestamp>,
     pub(super) witnesses: Witnesses,
-    /// Members whose change is still to be passed on.
+    /// The members whose latest change this node has yet to pass on to its neighbours.
     news: BTreeSet<NodeId>,
-    /// The earliest time for the next message with changes.
+    /// The earliest time at which this node may send its neighbours the next message with changes.
     next_send: Timestamp,
 }
 
@@ -129,7 +131,7 @@ impl Membership {
         near.into_iter().chain(others).take(count).collect()
     }
 
-    /// Chooses the neighbours anew. Call it when members have changed.
+    /// Chooses the neighbours again. Call it when members have changed.
     pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
         if !self.level.has_sparse_links() || self.others_present().count() < SMALL_SWARM {
             if self.sparse.is_some() {

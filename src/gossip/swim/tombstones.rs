@@ -1,9 +1,9 @@
 //! Keeps outdated gossip from reviving members that are forgotten.
 //!
-//! A laptop that wakes still considers every member alive. So a forgotten member leaves a *tombstone*: its last
-//! incarnation, which is neither listed nor gossiped. If a message says that it is alive, and has no higher
-//! incarnation, the node remembers the departure again for a moment. The sender then learns of it as of any other, and
-//! a member that really runs refutes it.
+//! A laptop that wakes still considers every member alive. So a forgotten member leaves a *tombstone*: a record of its
+//! last incarnation, which is neither listed nor gossiped. If a message says that the member is alive, and has no
+//! higher incarnation, the node remembers the departure again for a moment. The sender then learns of the departure in
+//! the usual way, and a member that really runs refutes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,12 +15,13 @@ use roundtable_core::member::{MAX_MEMBERS, MemberState};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 
-/// The last [`MAX_MEMBERS`] forgotten members.
+/// The last [`MAX_MEMBERS`] members that this node has forgotten after they died or left. They are kept so that
+/// outdated gossip cannot revive them.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
-    /// For each member, its last incarnation, and whether it has left rather than died.
+    /// For each forgotten member, its last incarnation, and whether it left rather than died.
     of: BTreeMap<NodeId, (u64, bool)>,
-    /// The same members, the oldest first.
+    /// The keys of `of`, in the order in which the members were forgotten.
     order: VecDeque<NodeId>,
 }
 

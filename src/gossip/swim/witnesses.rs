@@ -1,10 +1,10 @@
 //! Failure detection for neighbours that cannot dial each other, such as containers without a published port.
 //!
-//! A missing link with such a neighbour says nothing about it. So a node names the living neighbours that it cannot
-//! reach to the members that it is linked with, its *witnesses*. Each witness responds with those that it has a link
-//! with, and the node doesn't accuse them. For a while, the node and the witness also *stand in* as each other's
-//! neighbours: they keep their link, watch it, and pass changes on. So every member is watched by one that can reach
-//! it.
+//! A missing link with a neighbour that cannot be dialled says nothing about its health. So a node sends a list of the
+//! living neighbours that it cannot reach to the members that it is linked with, its *witnesses*. Each witness responds
+//! with the listed neighbours that it has a link with, and the node doesn't suspect those neighbours. For a while, the
+//! node and the witness also *stand in* as each other's neighbours: they keep their link, watch it, and pass changes
+//! on. So every member is watched by one that can reach it.
 //!
 //! In a small swarm, all members are neighbours. SWIM's indirect probes don't help there, because they go to random
 //! members, which may be out of reach too. So a probe of a member without a link counts for nothing.
@@ -28,12 +28,14 @@ use roundtable_core::vec_map::VecMap;
 /// responses may be lost within [`LINK_LIMIT`].
 const ASK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The state of the requests to witnesses in a large swarm.
+/// The state of this node's requests to *witnesses* in a large swarm: linked members that it asks whether they can
+/// reach the neighbours that it cannot.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
-    /// The members that stand in as neighbours, and until when.
+    /// The members that this node treats as neighbours for a while, because one of the two is the other's witness. Each
+    /// has the time at which that ends.
     stand_ins: VecMap<NodeId, Timestamp>,
-    /// When this node last asked, if it still has a neighbour to ask about.
+    /// When this node last asked its witnesses. `None`: there is no unreachable neighbour to ask about.
     asked: Option<Timestamp>,
 }
 

@@ -3,8 +3,9 @@
 //! **Problem.** libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split
 //! would stay split.
 //!
-//! **Method.** The book has a *dial request* for each node or address, until that is withdrawn or expires. A request is
-//! idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter. There are four sources:
+//! **Method.** The book has a *dial request* for each node or address, until the request is withdrawn or expires. A
+//! request is idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter. Requests
+//! have four sources:
 //!
 //! - A *kept* node is a member with which this process always wants a link.
 //! - A *wanted* node is one that a caller needs now. It is dialled for ten seconds.
@@ -75,12 +76,12 @@ const MAX_UNREACHED: usize = 3;
 /// Maximum number of addresses per request.
 const MAX_ADDRESSES: usize = 16;
 
-/// The target of a dial.
+/// What a dial should reach: a certain node, or whichever node is at an address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DialTarget {
     /// A node with a known id.
     Node(NodeId),
-    /// Any node that responds at an address from a user.
+    /// Whichever node responds at an address that a user gave.
     Address(Multiaddr),
 }
 
@@ -91,10 +92,11 @@ pub(crate) enum DialFailure {
     Unreachable,
     /// No process accepted the connection.
     NoAnswer,
-    /// The process that responded doesn't belong to our swarm. If the node is known only from discovery, it probably
+    /// The process that responded doesn't belong to this swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
-    /// As `Stranger`, and certainly because it doesn't accept this process's secret.
+    /// The process that responded doesn't belong to this swarm, and the cause is certain: it doesn't accept this
+    /// process's secret.
     Rejected,
 }
 
@@ -104,51 +106,54 @@ impl DialFailure {
     }
 }
 
-/// Counts of the nodes in the book, which decide when multicast DNS sends a query.
+/// Counts of the nodes in the address book. They decide when multicast DNS sends a query.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerCounts {
-    /// The members with a link.
+    /// The number of members with which this process has a link.
     pub(crate) linked: usize,
-    /// Discovered nodes without a link, such as those of other swarms.
+    /// The number of discovered nodes without a link, such as nodes of other swarms.
     pub(crate) strangers: usize,
-    /// Whether the dials of a kept member fail.
+    /// Whether the dials of any member fail with which this process should always have a link.
     pub(crate) misses_member: bool,
-    /// The members that discovery has found, and this node. Others may be on another network, or use no multicast.
+    /// The number of members that multicast DNS has found, plus one for this node. The other members may be on another
+    /// network, or use no multicast.
     pub(crate) nearby: usize,
     /// How many of the `nearby` members have a smaller id than this node.
     pub(crate) rank: usize,
 }
 
-/// The state of the dials of one node or address.
+/// A request to dial one node or address: why it is dialled, at which addresses, and how its dials have failed.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct DialRequest {
-    /// Whether the target is dialled until the request is withdrawn.
+    /// Whether the target is dialled whenever it has no link, until the request is withdrawn.
     kept: bool,
-    /// For an address: the node that responded there last.
+    /// If the target is an address, the node that last responded there.
     last_node: Option<NodeId>,
-    /// For an address: the name that it was found under; `None`: a user gave it.
+    /// If the target is an address, the host name that resolved to it. `None`: a user gave the address itself.
     name: Option<Multiaddr>,
-    /// Since when a caller waits for the link.
+    /// Since when a caller has been waiting for a link with the node.
     wanted_since: Option<Instant>,
-    /// Until when the node is dialled for that caller.
+    /// Until when the node is dialled because a caller has requested a link with it.
     wanted_until: Option<Instant>,
-    /// Addresses from a user or from the swarm.
+    /// The target's addresses, as a user gave them or the swarm announced them.
     addresses: Vec<Multiaddr>,
-    /// Addresses from discovery.
+    /// The node's addresses that multicast DNS has found.
     hints: BTreeSet<Multiaddr>,
-    /// Whether the swarm has forgotten the node. Its hints are then dropped at the next failed dial.
+    /// Whether the swarm has forgotten the node. The addresses from multicast DNS are then dropped at the next failed
+    /// dial.
     is_forgotten: bool,
     /// The number of failed dials in a row.
     failures: u32,
-    /// Time of the first of these failures.
+    /// When the current series of failed dials began.
     failing_since: Option<Instant>,
     /// The times of the first and the last failure in the current series of [`DialFailure::Rejected`].
     rejected: Option<(Instant, Instant)>,
-    /// Whether a dial has shown what the target is: a member, a stranger, or silent. A dial that crosses with another
-    /// one, or breaks, shows nothing.
+    /// Whether a dial has shown that the target is a member, belongs to another swarm, or doesn't respond. A dial shows
+    /// nothing if it breaks, or if the target dials this process at the same time.
     is_tried: bool,
-    /// Whether the target has ever accepted a connection or been linked, or was reported as unreached already.
+    /// Whether there is no need to report the target to the user as unreachable, because it has ever accepted a
+    /// connection or been linked, or was reported already.
     needs_no_report: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
@@ -159,7 +164,8 @@ struct DialRequest {
 #[derive(Debug, Clone, Copy)]
 struct Dialling {
     since: Instant,
-    /// The time after which it no longer counts towards the limit of dials in flight.
+    /// How long after its start the dial stops counting towards the limit of dials in flight. The dial itself
+    /// continues.
     soft_timeout: Duration,
 }
 
@@ -175,19 +181,19 @@ impl DialRequest {
     }
 }
 
-/// The dial requests of this process.
+/// The nodes and addresses that this process should dial, and when each is dialled next.
 #[derive(Debug)]
 pub(crate) struct AddressBook {
     us: NodeId,
     rng: StdRng,
     requests: BTreeMap<DialTarget, DialRequest>,
-    /// The linked members.
+    /// The members with which this process has a link.
     linked: BTreeSet<NodeId>,
-    /// The spare members, and their addresses.
+    /// The members of a large swarm that are dialled only when a request needs them, each with its addresses.
     spare: BTreeMap<NodeId, Vec<Multiaddr>>,
-    /// Whether addresses from a user serve only to reach any member: true for a client.
+    /// Whether the addresses that a user gave are dialled only while no member is linked. This is true for a client.
     one_is_enough: bool,
-    /// Number of nodes that were reported as unreached.
+    /// The number of discovered nodes that were reported to the user as unreachable.
     unreached: usize,
 }
 

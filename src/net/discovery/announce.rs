@@ -12,10 +12,10 @@ use crate::{Net, NetEvent, NetState};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
-/// What decides the order of a node's addresses.
+/// The data that decides which addresses a node announces to other nodes, and in which order.
 #[derive(Debug, Default)]
 pub(crate) struct Announced {
-    /// The addresses that the user gave.
+    /// The addresses that the user has told this node to announce. They come first.
     given: Vec<Multiaddr>,
     /// The node's own IP addresses through which it has had a link with another machine.
     used: BTreeSet<IpAddr>,

@@ -1,8 +1,9 @@
-//! Finds the addresses that multicast DNS announces for a node's own id. A foreign one shows a second process with that
-//! id.
+//! Finds the addresses that multicast DNS announces for a node's own id. An address that is not the node's own shows
+//! that a second process has that id.
 //!
-//! libp2p hides such responses from the node. A second instance under another id would see them, but would also query
-//! and respond on each interface. So one socket only listens, and searches the datagrams for the id.
+//! libp2p hides responses with the node's own id from the node. A second instance of multicast DNS under another id
+//! would see them, but would also query and respond on each interface. So one socket only listens, and searches the
+//! datagrams for the id.
 
 use std::io;
 

@@ -1,7 +1,7 @@
-//! Shares the addresses that a user gave to a node with the clients on that node's machine.
+//! Shares the addresses that a user told a node to join with the clients on that node's machine.
 //!
-//! A member behind NAT announces its private address, while a user gives the public one. Such an address may also be one
-//! end of a tunnel, so it stays on this machine: no view and no ticket has it.
+//! A member behind NAT announces its private address, while a user gives the public one. A given address may also be
+//! one end of a tunnel, so it is not shared beyond this machine: no view and no ticket contains it.
 
 use std::collections::BTreeMap;
 

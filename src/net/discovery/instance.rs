@@ -1,8 +1,9 @@
 //! Runs libp2p's multicast DNS on a thread with a runtime of its own.
 //!
 //! libp2p spawns a task for each address of the machine, and doesn't end those tasks when it is dropped. They would go
-//! on sending queries, and responses with outdated addresses. Here they end with their runtime. The thread also keeps
-//! their work, which grows with the cube of their number, from delaying other tasks.
+//! on sending queries, and responses with outdated addresses. On a separate runtime, the tasks end when that runtime is
+//! dropped. The thread also keeps their work, which grows with the cube of the number of addresses, from delaying other
+//! tasks.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -24,7 +25,7 @@ use super::listener::long_datagram;
 /// Maximum number of unread events. Further ones wait in libp2p.
 const MAX_WAITING: usize = 16;
 
-/// A running instance of multicast DNS. It ends when it is dropped.
+/// A handle to the thread that runs libp2p's multicast DNS. Dropping the handle ends the thread.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) has_ipv6: bool,

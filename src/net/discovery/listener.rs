@@ -1,4 +1,5 @@
-//! Sockets that receive the same datagrams as libp2p's multicast DNS, for what libp2p doesn't report.
+//! Opens sockets that receive the same datagrams as libp2p's multicast DNS. They detect what libp2p doesn't report:
+//! another process with this node's id, a datagram that is too long, and whether multicast works at all.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

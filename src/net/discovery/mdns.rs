@@ -1,5 +1,5 @@
 //! Multicast DNS: finds the nodes of the local network. libp2p sends the first query, and this module decides when to
-//! send more. Every libp2p process responds, so only authentication shows which ones are of our swarm.
+//! send more. Every libp2p process responds, so only authentication shows which processes belong to this swarm.
 //!
 //! **Cost.** libp2p has a socket for each of the machine's N addresses. On Linux, each socket receives from all
 //! interfaces, and responds to every query. So a query that loops back to this machine costs N² deliveries, and
@@ -46,18 +46,24 @@ const ENOUGH_LINKS: usize = 2;
 /// 10 s for the dial.
 const TURN: Duration = Duration::from_secs(50);
 
-/// Decides when a node sends its next query. Wi-Fi loses multicast, and libp2p stops its queries once any process has
-/// responded. So a node repeats them, with backoff, while it misses a member or has too few to survive a failure. A
-/// complete swarm misses no member, but a second swarm of the same name may have formed behind a switch that was off.
-/// So its members take turns to send a query: the wall clock numbers the turns, and the order of ids says whose each
-/// one is. If the clocks disagree, there are as many queries, but at uneven intervals.
+/// Decides when a node sends its next multicast DNS query.
+///
+/// Wi-Fi loses multicast, and libp2p stops its queries once any process has responded. So a node repeats the query,
+/// with backoff, while it misses a member or has too few members to survive a failure.
+///
+/// A complete swarm misses no member, but a second swarm of the same name may have formed behind a switch that was off.
+/// So its members take turns to send a query: the wall clock numbers the turns, and the order of the members' ids says
+/// whose turn it is. If the clocks disagree, there are as many queries, but at uneven intervals. Members that have just
+/// lost multicast keep their turns, although their queries reach nobody. Two swarms may then take up to five minutes to
+/// meet.
 #[derive(Debug, Default)]
 pub(crate) struct QuerySchedule {
-    /// Whether the node missed a member at the last call. A change restarts the backoff.
+    /// Whether the dials of any member were failing at the last check. A change restarts the backoff between queries.
     misses_member: bool,
-    /// Since when the node has lacked members, and when it sends its next query.
+    /// Since when the node has been missing members, and when it sends its next query. `None`: it misses none.
     schedule: Option<(Instant, Instant)>,
-    /// The number of the present turn, and when it ends.
+    /// The number of the current turn, a period in which one member of the swarm sends a query, and when that turn
+    /// ends.
     turn: Option<(u128, Instant)>,
 }
 

@@ -6,16 +6,17 @@ use libp2p::Multiaddr;
 
 use crate::RedialState;
 
-/// What the dials of a node have found since the redial was requested.
+/// The progress of a *redial*: a new dial of one node, by which a client checks whether that node still runs.
 #[derive(Debug, Default)]
 pub(super) struct Redial {
-    /// The addresses from a user at which the node has responded before. Behind a tunnel, no others lead to it.
+    /// The addresses that a user gave and at which the node has responded before. They are dialled too, because no
+    /// other address leads to a node behind a tunnel.
     pub(super) also_at: Vec<Multiaddr>,
     /// Whether the new dial has started.
     pub(super) has_begun: bool,
     /// The addresses that have accepted a connection, and whose handshake has not ended.
     handshakes: BTreeSet<Multiaddr>,
-    /// Whether a process that may be the node has accepted a connection.
+    /// Whether a process has accepted a connection, and its handshake has not ruled out that it is the dialled node.
     has_responded: bool,
 }
 

@@ -1,13 +1,15 @@
-//! The runtime directory: processes of one user on one machine find each other there, without any network.
+//! Lets the processes of one user on one machine find each other without any network, through files in a *runtime
+//! directory*.
 //!
-//! Each node keeps a file there with its swarm's name, its addresses and the secret. Only the user can access the
-//! directory and the file. A reader can tell the file of a live node from what a crash left behind, and removes the
-//! latter. A node writes its file again if somebody has removed it. The module `os` knows where the directory is, and
-//! how to tell a live file.
+//! Each node keeps a file in that directory, its *registration*, with its swarm's name, its addresses and the secret.
+//! Only the user can access the directory and the file. A reader can tell the file of a live node from what a crash
+//! left behind, and removes the latter. A node writes its file again if somebody has removed it. The module `os` knows
+//! where the directory is, and how to tell a live file.
 //!
-//! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other one is in the swarm
-//! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
-//! speed of the machine don't matter. If the node ends before it has created the swarm, another one may.
+//! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other node on the machine
+//! is in the swarm or is creating it. It decides and registers that under a lock, which is held for a moment. So the
+//! number of nodes and the speed of the machine don't matter. If the node exits before it has created the swarm,
+//! another one may.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
@@ -80,13 +82,14 @@ pub fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registrati
     }
 }
 
-/// The runtime directory.
+/// A handle to the runtime directory, in which the nodes of one user on one machine register, so that other processes
+/// can find them.
 #[derive(Debug, Clone)]
 pub struct Rendezvous {
     dirs: RuntimeDirs,
 }
 
-/// What a node tells other processes of the same user.
+/// What a node writes to the runtime directory, so that other processes of the same user can find it and connect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Registration {
@@ -94,31 +97,32 @@ pub struct Registration {
     pub swarm: String,
     /// The node's id.
     pub node: String,
-    /// The multiaddresses that it listens on.
+    /// The multiaddresses that the node listens on.
     pub addresses: Vec<String>,
-    /// The swarm's secret as text; `None`: an open swarm.
+    /// The swarm's secret as text. `None`: the swarm is open, and has no secret.
     pub secret: Option<Hidden<String>>,
-    /// Whether the secret was generated rather than given: by this node in this run, or by the node of this machine
-    /// that it has the secret from.
+    /// Whether the secret was generated rather than given by the user. Either this node generated it in this run, or
+    /// the node on this machine from which this node took it did.
     #[serde(default)]
     pub is_secret_made_up: bool,
     /// How far the node has got in finding or creating its swarm.
     #[serde(default)]
     pub stage: RegisteredStage,
-    /// Whether it was told to join its swarm, at this start or an earlier one.
+    /// Whether the user told the node to join its swarm, at this start or an earlier one.
     #[serde(default)]
     pub is_invited: bool,
-    /// Whether it has the weight 0, or is an application's node in memory. `up` ignores such a node when it chooses a
-    /// swarm to join.
+    /// Whether the node has the weight 0, or is an application's node in memory. `roundtable up` ignores these
+    /// transient nodes when it chooses a swarm to join.
     #[serde(default)]
     pub is_transient: bool,
-    /// Whether it keeps data in a directory. Nodes up to 0.1.9 don't say so.
+    /// Whether the node keeps its data in a directory. Nodes up to version 0.1.9 don't write this field.
     #[serde(default)]
     pub has_data_on_disk: bool,
-    /// The ports at which it serves Redis and HTTP clients.
+    /// The ports at which the node serves Redis and HTTP clients.
     #[serde(default)]
     pub client_ports: Vec<u16>,
-    /// The multiaddresses that it was given and at which it has reached a member, each with that member's id.
+    /// The multiaddresses that the user gave to the node and at which the node has reached a member, each with that
+    /// member's id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reached: BTreeMap<String, String>,
 }
@@ -126,14 +130,14 @@ pub struct Registration {
 /// How far a node has got in finding or creating its swarm.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegisteredStage {
-    /// It looks for the swarm, and doesn't create it.
+    /// The node is looking for the swarm, and will not create it.
     Looking,
-    /// It creates the swarm unless it finds one elsewhere.
+    /// The node will create the swarm, unless it finds one on another machine.
     Creating,
-    /// It is a member of this swarm.
+    /// The node is a member of the swarm with this id.
     Member(SwarmId),
-    /// It is of the preview release, which speaks version 6 of the wire protocol and writes no stage. It may have a
-    /// swarm: no second one is created beside it.
+    /// The node runs the preview release, which speaks version 6 of the wire protocol and writes no stage. It may be in
+    /// a swarm, so no other node on this machine creates a second one.
     #[default]
     Protocol6,
 }
@@ -188,7 +192,8 @@ impl Registration {
     }
 }
 
-/// The secret of a swarm, as its nodes on this machine have it now.
+/// Looks up a swarm's current secret in the registrations of its nodes on this machine, so that a client keeps working
+/// after the secret is rotated.
 #[derive(Debug)]
 pub struct LocalSecret {
     /// The runtime directory in which the nodes register.
@@ -237,8 +242,8 @@ fn later_members<'a>(
     others.iter().filter(move |other| !is_in_use && other.is_member())
 }
 
-/// Two swarms of one name on this machine that can't connect, because one has generated its own secret. Each has a
-/// member here.
+/// Two swarms with the same name that can't connect, because one of them has generated its own secret. Each has a
+/// member on this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SameNameSwarms<'a> {
     /// The swarm whose secret was generated, and one of its members.
@@ -247,8 +252,8 @@ pub struct SameNameSwarms<'a> {
     pub other: (SwarmId, &'a Registration),
 }
 
-/// Finds the pairs of such swarms among the nodes of one swarm name. Two swarms whose secrets were both given are meant
-/// to be apart, and are no pair.
+/// Finds the pairs of swarms that can't connect because one has generated its own secret, among the nodes of one swarm
+/// name. Two swarms whose secrets were both given are meant to be separate, and are no pair.
 pub fn namesakes(nodes: &[Registration]) -> Vec<SameNameSwarms<'_>> {
     let mut swarms: BTreeMap<SwarmId, &Registration> = BTreeMap::new();
     for node in nodes {
@@ -269,12 +274,12 @@ pub fn namesakes(nodes: &[Registration]) -> Vec<SameNameSwarms<'_>> {
     pairs
 }
 
-/// Whether a node may create a swarm beside these other nodes.
+/// Whether a node may create a swarm while these other nodes run on its machine.
 pub fn may_create(others: &[Registration]) -> bool {
     others.iter().all(|other| other.stage == RegisteredStage::Looking)
 }
 
-/// A node's registration. Removed when dropped.
+/// A guard for this node's file in the runtime directory. Dropping the guard removes the file.
 #[derive(Debug)]
 pub struct Registered {
     directory: Rendezvous,
@@ -314,7 +319,8 @@ impl Drop for Registered {
     }
 }
 
-/// A lock among the processes of this user, on a swarm's name or on a node's id. It ends when this is dropped.
+/// A file lock that the processes of this user take on a swarm's name or on a node's id. Dropping this value releases
+/// the lock.
 #[derive(Debug)]
 pub struct RuntimeLock {
     _files: Vec<File>,

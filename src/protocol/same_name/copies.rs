@@ -1,8 +1,8 @@
-//! What a node does beside a *copy* of its swarm: another swarm that was restored from its backup.
+//! What a node does when it meets a *copy* of its swarm: another swarm that was restored from a backup of this one.
 //!
-//! To a node without a quorum, a disaster looks like an outage during a drill. So it never moves to the copy: it stays,
-//! and tells the operator. But its swarm may be lost for good, so it reports no members to the copy,
-//! and lets new nodes look for a swarm with a quorum first.
+//! A node without a quorum cannot tell whether its swarm is lost, or only has an outage while an operator rehearses a
+//! restore. So the node never moves to the copy: it stays, and tells the operator. But its swarm may be lost
+//! permanently, so the node reports no members to the copy, and lets new nodes look for a swarm with a quorum first.
 
 use std::net::IpAddr;
 
@@ -15,18 +15,19 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_wire::{ConflictKind, Member as _, Message, SwarmConflict};
 use tracing::warn;
 
-/// What a linked swarm is to this one.
+/// Whether another swarm, with one of whose nodes this node is linked, is a restored copy of this node's swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// It has not answered yet. Its last report waits, because the advice depends on the answer.
+    /// The other swarm has not responded yet. Its last report of its size is held here, because the warning for the
+    /// operator depends on the response.
     Unknown(Option<SwarmReport>),
-    /// It is no copy of this swarm, or not yet.
+    /// The other swarm is not a copy of this swarm. It may still become one, by restoring a backup.
     Unrelated,
     Copy {
         host: Option<IpAddr>,
-        /// As it last reported it.
+        /// The size of the copy, as the copy last reported it.
         size: SwarmSize,
-        /// Whether this node was cut off when it last warned of the copy.
+        /// Whether this node was cut off from its own swarm when it last warned about the copy.
         was_cut_off: bool,
     },
 }
@@ -69,7 +70,7 @@ impl Protocol {
         self.warn_of_copy(theirs, now);
     }
 
-    /// Does nothing unless that swarm is a copy.
+    /// Warns the operator about the swarm `theirs`, if it is a restored copy of this node's swarm.
     fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
         let Some(&Relation::Copy { host, size, was_cut_off }) = self.same_name.relations.get(&theirs) else {
             return;

@@ -1,4 +1,5 @@
-//! Dissolves an empty swarm into a second swarm of its name. This module decides when; the runtime does the work, at
+//! Dissolves an empty swarm, whose members then join a second swarm with the same name. First, all its partitions are
+//! *sealed*, so that they accept no writes. This module decides when to try, and the runtime does the sealing, at
 //! [`Output::Seal`].
 
 use std::time::Duration;
@@ -19,12 +20,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Age at which seals of an unfinished attempt are broken.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why a swarm is sealed.
+/// Why a node seals the partitions of its swarm, so that they accept no writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SealPurpose {
-    /// To dissolve it into another.
+    /// To dissolve the swarm into another swarm with the same name.
     Dissolve,
-    /// To break the seals of an unfinished attempt: once sealed again, they are all this node's to break.
+    /// To remove the seals that an unfinished attempt to dissolve has left. Sealing again makes all seals belong to
+    /// this node, which may then remove them.
     Break,
 }
 

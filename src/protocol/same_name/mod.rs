@@ -1,27 +1,38 @@
 //! The rules for swarms of one name: which one a node joins, which one prevails, and where members and clients go.
 //!
-//! **Problem.** Nodes find each other by the swarm's name, so a slip, a late meeting or a restore can bring two swarms
-//! together. Each has its own keys and locks, and nothing can merge them. A member or client that changes sides while its
-//! swarm may still serve splits the writes, and gives a lock two holders.
+//! **Problem.** Nodes find each other by the swarm's name, so a mistake, a late meeting or a restore can bring two
+//! swarms together. Each has its own keys and locks, and nothing can merge them. A member or client that changes sides
+//! while its swarm may still serve splits the writes, and gives a lock two holders.
 //!
-//! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all other
-//! members have left for good. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the node is
-//! unready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks: see `rivals`.
+//! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all
+//! other members have left for good. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the node
+//! is not ready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks: see
+//! `rivals`.
 //!
 //! | a node meets | who prevails | members | clients | rules |
 //! |---|---|---|---|---|
-//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that answers and that its ticket allows | `search`, `seeds` |
-//! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate `node` |
+//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user
+//! has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a
+//! new client takes the first swarm that responds and that its ticket allows | `search`, `seeds` |
+//! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty
+//! swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or
+//! into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate
+//! `roundtable-node` |
 //! | a second swarm, and both have data | the swarm with more members with data, then the older swarm | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `second_swarms` |
-//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also those without data | stay while a member of the original answers. A client that has dialled them all in vain follows the copy | `copies` |
+//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But
+//! an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also
+//! those without data | stay while a member of the original responds. A client that has dialled them all in vain
+//! follows the copy | `copies` |
 //! | a swarm with a newer secret, which refuses the node | that swarm, unless the node's own swarm is not cut off and doesn't know the node that refuses | stay. A node without a swarm creates none | stay | `rivals` |
-//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process; never a process that has given way before | the other process saves that it has given way, and links with no member | stay | `twins` of the crate `node` |
+//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a
+//! third node, the older process; never a process that has given way before | the other process saves that it has given
+//! way, and links with no member | stay | `twins` of the crate `roundtable-node` |
 //!
 //! A node's swarm is *cut off* if the node misses at least half of the members with data, and at least a quarter of the
 //! partitions have no leader.
 //!
-//! The clients' side is `routing/own_swarm.rs` of the crate `roundtable-client`. The simulator runs a copy beside its
-//! original in `sim/scenarios/copies.rs`.
+//! The clients' side is `routing/own_swarm.rs` of the crate `roundtable-client`. The simulator runs a copy next to its
+//! original in `scenarios/copies.rs` of the crate `roundtable-sim`.
 
 mod copies;
 mod dissolving;
@@ -49,24 +60,27 @@ use roundtable_wire::SwarmConflict;
 /// The most swarms to remember, for dissolved and for reported ones each.
 const MAX_SWARMS: usize = 64;
 
-/// What a node knows of other swarms with its swarm's name.
+/// What a node knows about other swarms that have the same name as its own swarm.
 #[derive(Debug)]
 pub(super) struct SameName {
-    /// No peer is in another swarm than this one, so iterations need not look for one. `None`: not known.
+    /// The swarm that all linked peers are in, if they are in any. While this is set, the node skips the search for a
+    /// second swarm among its peers. `None`: the peers must be checked again.
     only_swarm: Option<SwarmId>,
-    /// The earliest time of the next attempt to dissolve this swarm, or to break old seals.
+    /// The earliest time of the next attempt to dissolve this swarm, or to remove the seals that an unfinished attempt
+    /// has left on its partitions.
     next_attempt: Timestamp,
-    /// Since when a partition on this node is sealed without a swarm to dissolve into.
+    /// Since when a partition on this node has been sealed against writes, although there is no swarm to dissolve into.
     sealed_since: Option<Timestamp>,
-    /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
-    /// again.
+    /// The dissolved swarms that this node was a member of, each with the swarm that it dissolved into. The node never
+    /// joins a dissolved swarm again.
     dissolved: VecMap<SwarmId, SwarmId>,
-    /// Second swarms that also hold data, and were reported to the user.
+    /// The other swarms with the same name that also hold data, and that this node has already reported to the user.
     reported_apart: BTreeSet<SwarmId>,
-    /// Whether each linked swarm is a copy of this one.
+    /// For each other swarm with a linked node, whether it is a restored copy of this swarm.
     relations: VecMap<SwarmId, Relation>,
     rivals: KnownConflicts,
-    /// The twin to which this node has given way.
+    /// The twin, a second process with this node's id, to which this node has given way. While this is set, the node
+    /// refuses writes and locks.
     given_way_to: Option<SwarmConflict>,
 }
 

@@ -1,12 +1,15 @@
-//! Keeps the evidence of each [`SwarmConflict`]: a second swarm, a copy, a swarm with a newer secret, or a twin.
+//! Keeps the evidence of each [`SwarmConflict`]. A conflict is with a *rival*, which is anything that clients could
+//! mistake for this node's swarm: a second swarm with the same name, a restored copy, a swarm with a newer secret, or a
+//! twin (a second process with a node's id). If the rival *prevails*, clients should use it instead.
 //!
-//! A newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses: that node is in a
-//! second swarm or a copy.
+//! A swarm with a newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses the
+//! connection: that node is in a second swarm or a copy.
 //!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
 //!
-//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, that lasts as long as the
-//! evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates it.
+//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, the refusal lasts as long as
+//! the evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates
+//! it.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -19,25 +22,28 @@ use roundtable_wire::{ConflictKind, MAX_RIVALS, Member as _, Request, SwarmConfl
 
 /// How long a rival is remembered after a report. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
-/// How long a refused connection counts: longer than the longest pause between two dials.
+/// How long a refused connection counts: longer than the longest backoff between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
 
-/// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
+/// This node's evidence of conflicts with other swarms or processes that clients could mistake for its own swarm. It
+/// has at most [`MAX_RIVALS`] entries, the latest last.
 #[derive(Debug, Default)]
 pub(super) struct KnownConflicts(Vec<Evidence>);
 
 #[derive(Debug)]
 struct Evidence {
     rival: SwarmConflict,
-    /// The other end of a refused connection. A link with it disproves the evidence.
+    /// If the evidence is a refused connection, the node at its other end. A later link with that node disproves the
+    /// evidence.
     peer: Option<NodeId>,
     until: Timestamp,
-    /// Whether it shows that this node's swarm is the wrong one.
+    /// Whether the evidence proves that clients should not use this node's swarm, so that the node refuses writes and
+    /// locks.
     is_decisive: bool,
 }
 
 impl KnownConflicts {
-    /// Returns whether it is news.
+    /// Records evidence of a conflict. Returns whether no conflict of that kind and outcome was known.
     fn note(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> bool {
         self.0.retain(|old| now < old.until);
         let is_like = |old: &Evidence| (old.rival.kind, old.rival.prevails) == (rival.kind, rival.prevails);
@@ -70,7 +76,8 @@ impl KnownConflicts {
         self.0.retain(|evidence| evidence.rival.kind != kind);
     }
 
-    /// One of each kind, those that prevail first. `judged` gets each with its peer, and says how it counts now.
+    /// The current conflicts, one of each kind, and first those in which the rival prevails. `judged` gets each
+    /// conflict with its peer, and returns the conflict as it counts now.
     fn current(
         &self,
         now: Timestamp,
@@ -122,7 +129,8 @@ impl Protocol {
         true
     }
 
-    /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
+    /// Decides whether a swarm with a newer secret prevails. The evidence of a refused connection can outlast an
+    /// outage, so each call decides again.
     fn judged(&self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> SwarmConflict {
         match (rival.kind, peer, &self.stage) {
             (ConflictKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {

@@ -1,18 +1,20 @@
 //! Finds a swarm to join or creates one, and avoids creating two.
 //!
-//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that. If that member is cut
-//! off from its swarm, the node first listens as before a creation: a restored swarm may have taken that one's place.
+//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that. If that member is cut off
+//! from its swarm, the node first listens for other nodes, as it does before it creates a swarm: a restored copy may
+//! have replaced that member's swarm.
 //!
-//! Otherwise it listens until it has met no new node for a while (the *discovery window*). If it has then met only nodes
-//! that have no swarm either, the one with the smallest id creates a swarm and the others wait for it. If it has met no
-//! node, it creates a swarm alone.
+//! A node that has met no member listens until it has met no new node for a while (the *discovery window*). If it has
+//! then met only nodes that have no swarm either, the one with the smallest id creates a swarm and the others wait for
+//! it. If it has met no node, it creates a swarm alone.
 //!
-//! A node never creates a swarm if it was told to join or that its secret is outdated, while another node on its machine
-//! does, before it has tried each discovered node, or while a node answers but doesn't let it in: that node may be in a
-//! swarm. If two nodes meet too late and both have created a swarm, one of the two dissolves: see `dissolving`.
+//! A node never creates a swarm if it was told to join one, or has learned that its secret is outdated. Nor does it
+//! create one while another node on its machine does, before it has tried each discovered node, or while a node
+//! responds but doesn't let it in: that node may be in a swarm. If two nodes meet too late and both have created a
+//! swarm, one of the two dissolves: see `dissolving`.
 //!
-//! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
-//! it then listens for another window, in which it learns whether a smaller node may as well.
+//! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so,
+//! and it then listens for another window, in which it learns whether a node with a smaller id may create one as well.
 //!
 //! Of several swarms, a node prefers one that its user has named, then one with a quorum, then one with data, then the
 //! smallest id. The creator is the only voter of every partition, and all later replicas arrive by Raft membership changes.
@@ -45,15 +47,18 @@ const MAX_WINDOWS: u32 = 10;
 /// Whether a node creates a swarm if it finds none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Creation {
-    /// Never: it was told to join.
+    /// The node never creates a swarm, for example because it was told to join one.
     Never,
-    /// Only if [`Protocol::set_may_create`](crate::Protocol::set_may_create) says so: of the nodes on one machine, one does.
+    /// The node creates a swarm only if [`Protocol::set_may_create`](crate::Protocol::set_may_create) allows it. Of the
+    /// nodes on one machine, only one gets that permission.
     WhenAllowed,
-    /// Once it has met this many nodes without a swarm, itself included. Those that will hold no data don't count.
+    /// The node may create a swarm once it has met this many nodes without a swarm, counting itself. Nodes that will
+    /// hold no data don't count.
     Expecting(usize),
-    /// Yes.
+    /// The node may create a swarm without any further condition.
     Free,
-    /// Without a search, for the restore of a backup. Later it is `WhenAllowed`.
+    /// The node creates a swarm without searching first, in order to restore a backup. Later searches use
+    /// `WhenAllowed`.
     AtOnce,
 }
 
@@ -62,31 +67,36 @@ pub enum Creation {
 pub(crate) struct SwarmSearch {
     me: NodeId,
     may_create: bool,
-    /// If the number of new nodes decides `may_create`: how many are needed, and how many were last reported.
+    /// If the node waits for other new nodes before it may create a swarm: how many nodes it needs, and how many it had
+    /// met at its last report.
     expected: Option<(usize, usize)>,
-    /// The discovery window, and the latest time until which new nodes extend it.
+    /// The discovery window: how long the node listens after meeting a new node, before it creates a swarm. `latest` is
+    /// the time after which new nodes no longer extend the wait.
     window: Duration,
     latest: Timestamp,
     /// The node creates no swarm before this time.
     listen_until: Timestamp,
-    /// Nodes that answered but didn't let this one in, and until when that counts. At most [`MAX_BUSY`].
+    /// The nodes that responded but didn't let this node in, each with the time until which it keeps this node from
+    /// creating a swarm. There are at most [`MAX_BUSY`].
     busy: VecMap<NodeId, Timestamp>,
-    /// Nodes with which a handshake is in progress, and until when that counts. At most [`MAX_BUSY`].
+    /// The nodes with which a handshake is in progress, each with the time until which it keeps this node from creating
+    /// a swarm. There are at most [`MAX_BUSY`].
     answered: VecMap<NodeId, Timestamp>,
-    /// Until this time, nodes that haven't proved the secret can delay the creation of a swarm.
+    /// Until this time, nodes that haven't proved that they know the secret can delay the creation of a swarm.
     unproven_until: Timestamp,
-    /// Whether such a node was reported.
+    /// Whether the user was already told about a node that responds but doesn't let this node in.
     reported_busy: bool,
-    /// Whether discovery has found a node that no dial has linked or ruled out yet.
+    /// Whether discovery has found a node that this node has neither linked with nor ruled out yet.
     pub(crate) has_untried: bool,
     pub(crate) seeds: Seeds,
-    /// Linked nodes, since when, and their last hello.
+    /// The linked nodes, each with the time at which its link came up, and its last hello: the message that says which
+    /// swarm it is in.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
-    /// Those of them that were cut off from their swarms when they linked.
+    /// The linked nodes that were cut off from most of their swarm when their link came up.
     cut_off: BTreeSet<NodeId>,
 }
 
-/// What to do now.
+/// What a node that is searching for a swarm should do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SearchDecision {
     /// Wait until this time, or until a peer sends something.
@@ -148,7 +158,7 @@ impl SwarmSearch {
         self.may_create = may_create;
     }
 
-    /// The swarm exists, though it refuses this node.
+    /// Rules out creating a swarm, because the swarm exists already, although it refuses this node.
     pub(crate) fn never_create(&mut self) {
         self.may_create = false;
         self.expected = None;

@@ -1,10 +1,12 @@
-//! Two swarms of one name that both hold data stay apart. Both sides report that, and one side stops being ready.
+//! Handles two swarms with the same name that both hold data. They stay separate, both report the conflict, and the
+//! nodes of one swarm stop being ready.
 //!
-//! The swarm with more members prevails, and only then the older one: a machine that boots with a new disk often has a
-//! wrong clock, and must not take a whole swarm out of its load balancer. An original that is cut off reports no members
-//! to its copy: see `copies`.
+//! The swarm with more members *prevails*, so its nodes stay ready. Age only breaks a tie, because a machine that boots
+//! with a new disk often has a wrong clock, and must not take a whole swarm out of its load balancer. A node that is
+//! cut off from its swarm reports no members to a restored copy of that swarm: see `copies`.
 //!
-//! A swarm also refuses writes and locks if both signs are against it: it is the younger one, and no larger.
+//! A swarm also refuses writes and locks if both age and size are against it: it is younger than the other swarm, and
+//! no larger.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -18,14 +20,14 @@ use roundtable_core::multiaddr::ip_in;
 use roundtable_core::time::Timestamp;
 use roundtable_wire::{ConflictKind, Hello, Member as _, Message, SwarmConflict};
 
-/// What is known of the size of another swarm.
+/// What this node knows about the size of another swarm with the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SwarmSize {
-    /// Its members with data, including absent ones.
+    /// The number of the swarm's members with data, including absent ones.
     Members(u32),
-    /// The reporting node is cut off from it, so it may be lost for good.
+    /// The node that reported is cut off from most of its swarm, so that swarm may be permanently lost.
     CutOff,
-    /// It has not reported yet.
+    /// The swarm has not reported its size yet.
     Unreported,
 }
 
@@ -44,7 +46,7 @@ impl SwarmSize {
     }
 }
 
-/// A [`Message::OtherSwarm`] and its sender.
+/// A report about another swarm with the same name: the fields of a [`Message::OtherSwarm`], and its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SwarmReport {
     pub(crate) from: NodeId,

@@ -1,7 +1,9 @@
-//! Which swarm the user means by `--join`. Discovery may find others of the same name, and must not overrule that.
+//! Decides which swarm the user means by `--join`. Discovery may find other swarms with the same name, and must not
+//! overrule the user's choice.
 //!
-//! A ticket *binds* a new node to its swarm, and to the swarms that continue it. If another swarm can't tell whether it
-//! does, the node goes by addresses and by its secret, as without a ticket.
+//! A ticket *binds* a new node to the ticket's swarm, and to the swarms that *continue* it: its restored copies, and
+//! swarms that it has dissolved into. If another swarm can't tell whether it continues the ticket's swarm, the node
+//! decides by addresses and by its secret, as it does without a ticket.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,18 +19,20 @@ const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
 /// The most nodes to remember, and the most swarms.
 const MAX_SEEDS: usize = 1024;
 
-/// The nodes and swarms that the user has named. By default there are none, and any swarm will do.
+/// The nodes and swarms that the user has told this node to join. By default there are none, and the node may join any
+/// swarm with its name.
 #[derive(Debug, Clone, Default)]
 pub struct Seeds {
-    /// Those that have answered at a given address.
+    /// The nodes that have responded at an address that the user gave.
     nodes: BTreeSet<NodeId>,
-    /// Those of tickets, and those that the node's swarm has dissolved into.
+    /// The swarms that the user's tickets name, and the swarms that this node's swarm has dissolved into.
     swarms: BTreeSet<SwarmId>,
-    /// From this time on, any swarm will do.
+    /// Until this time, the node joins only the nodes and swarms that the user has named. Afterwards, it may join any
+    /// swarm that its tickets allow.
     binding_until: Timestamp,
-    /// The swarms to which tickets bind the node.
+    /// The swarms of the node's tickets. The node may join only one of these swarms, or a successor of one.
     bound_to: BTreeSet<SwarmId>,
-    /// What other swarms have said about their descent from those.
+    /// For each other swarm that this node has asked, whether it is a successor of a swarm in `bound_to`.
     descents: VecMap<SwarmId, Ancestry>,
 }
 
@@ -44,14 +48,15 @@ impl Seeds {
         Self { bound_to, ..self }
     }
 
-    /// Whether the node must ask a swarm where it comes from. A stranger may still restore a backup, so it is asked again.
+    /// Whether the node must ask a swarm where it comes from. An unrelated swarm may still restore a backup, so it is
+    /// asked again.
     fn needs_descent_of(&self, swarm: SwarmId) -> bool {
         !self.bound_to.is_empty()
             && !swarm.is_among(&self.swarms)
             && self.descents.get(&swarm).is_none_or(|descent| *descent == Ancestry::Stranger)
     }
 
-    /// Notes the descent of a swarm, and returns whether that is news.
+    /// Notes the ancestry of a swarm, and returns whether it differs from what was known.
     pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Ancestry) -> bool {
         if descent == Ancestry::Continues {
             self.add_swarm(swarm);

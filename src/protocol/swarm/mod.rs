@@ -1,14 +1,16 @@
-//! One node's part in a swarm: membership, placement and partitions.
+//! The work of a node that has joined a swarm. [`JoinedMember`] holds its state.
 //!
-//! [`Membership`] tracks the members, and each change produces a new ring. The leaders among this node's replicas
-//! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `routing` answers requests or
-//! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` and `stopping` hand
-//! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
-//! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
-//! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
-//! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
-//! `admission` lets clients' writes into the logs. `brake` delays moves around an outage.
-//! `members`, `metadata` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
+//! [`Membership`] tracks the members, and each change produces a new ring. The leaders among this node's replicas then
+//! move their Raft groups towards the ring's replica sets.
+//!
+//! - `membership` knows who the other members are and where they run, chooses the links to keep, and records how well
+//!   each link works.
+//! - `placement` builds the ring and moves replicas, in the steps that [`reconcile`] chooses. It also doubles the
+//!   partitions, follows the operators' policy, and decides whether this node holds any data.
+//! - `routing` serves requests or forwards them to a node that can, admits clients' writes to the logs, and completes
+//!   transactions over several partitions.
+//! - `lifecycle` hands over what the node holds when it stops or leaves, upgrades the swarm, handles a full or stalled
+//!   disk, and compares replicas.
 
 mod lifecycle;
 mod membership;
@@ -65,7 +67,7 @@ const EXPORTS_SHARE: usize = 16;
 /// How long a dead member keeps its position on the ring by default.
 const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
-/// A swarm as one of its members sees it.
+/// The state of a node that has joined a swarm: its list of members, its ring, its replicas and its pending requests.
 #[derive(Debug)]
 pub struct JoinedMember {
     me: NodeId,
@@ -98,9 +100,9 @@ pub struct JoinedMember {
     stops: Stops,
     start_phase: StartPhase,
     verifier: Verifier,
-    /// `None`: this node has chosen its weight.
+    /// Set while this joining node has yet to decide whether it holds data. `None`: the node has chosen its weight.
     undecided: Option<Undecided>,
-    /// The dataset blocks on this node.
+    /// How many dataset blocks this node stores, as far as it knows.
     blocks: StoredBlocks,
     warnings: WarningLimiter,
     leaving: Option<Leaving>,
@@ -428,7 +430,7 @@ impl JoinedMember {
         }
     }
 
-    /// Forgets and repeats what is due with each round of hellos.
+    /// Drops outdated records and repeats messages. Call it with each round of hellos.
     pub(crate) fn tidy_up(&mut self, now: Timestamp) {
         self.note_issued(self.issued());
         self.metadata.forget_former(&self.members, &self.peers);
@@ -506,7 +508,7 @@ impl JoinedMember {
         }
     }
 
-    /// For the simulator's checks.
+    /// The Raft groups of this node, for the simulator's checks.
     #[cfg(any(test, feature = "testing"))]
     pub fn driver(&mut self) -> &mut MultiRaft {
         &mut self.driver
@@ -591,7 +593,7 @@ impl JoinedMember {
         }
     }
 
-    /// The driver's next output. Its answers make room for writes that wait, and those bring further outputs.
+    /// The next output of the Raft groups. Their responses make room for waiting writes, which cause further outputs.
     fn next_of_driver(&mut self, now: Timestamp) -> Option<roundtable_replication::Output> {
         if let Some(output) = self.driver.poll_output() {
             return Some(output);

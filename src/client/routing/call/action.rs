@@ -1,4 +1,4 @@
-//! What a call does in a partition, and what it returns.
+//! The types that say what a *call*, one client operation with its retries, does in a partition, and what it returns.
 
 use super::wait::WaitState;
 use crate::handle::Error;
@@ -6,30 +6,30 @@ use crate::routing::map::PartitionRef;
 use roundtable_core::id::NodeId;
 use roundtable_state_machine::{Entry, Operation, Query, QueryResult, Reply};
 
-/// The operation that a call runs.
+/// The operation that a call sends to a partition.
 pub(crate) enum Action {
     /// A write to the partition of its key. It gets a sequence number, so that it is applied once.
     Write(Operation),
-    /// A change of a whole partition, which can safely be repeated. So its error says why it failed, not whether it may
-    /// have been applied.
+    /// A change to a whole partition, which can safely be repeated. So the call's error says why it failed, and not
+    /// whether the change may have been applied.
     WritePartition { partition: PartitionRef, operation: Operation },
-    /// The commit of a transaction over several partitions, in its home partition. It can safely be repeated, but its
-    /// error says whether it may have arrived.
+    /// The commit of a transaction over several partitions, sent to the home partition, which decides the transaction.
+    /// The commit can safely be repeated, but the call's error says whether it may have arrived.
     Commit { partition: PartitionRef, operation: Operation },
-    /// A query.
+    /// A read, which runs a query in the target partition.
     Read { target: Target, query: Query },
     /// The start of an export of a partition, for a backup.
     Export { partition: PartitionRef },
-    /// A wait for a change. [`Wait`](super::Wait) runs it.
+    /// A long poll that waits for a change in the target partition. [`Wait`](super::Wait) runs it.
     Wait { target: Target, state: WaitState },
 }
 
 /// The partition that a read or a wait goes to.
 #[derive(Clone, Copy)]
 pub(crate) enum Target {
-    /// The partition that has the request's key. After a split, the call follows the key.
+    /// The partition that has the request's key. If that partition splits, the call moves to the half that has the key.
     Key,
-    /// This partition. After a split, the call fails with [`Error::Split`].
+    /// The given partition. If that partition splits, the call fails with [`Error::Split`].
     Partition(PartitionRef),
 }
 
@@ -83,16 +83,21 @@ impl Action {
     }
 }
 
-/// The role of a call within a long transfer: see [`Client::for_bulk`](crate::Client::for_bulk).
+/// The role of a call within a bulk transfer, such as a listing or a restore: see
+/// [`Client::for_bulk`](crate::Client::for_bulk).
 ///
-/// A `Batch` or `Restore` write is always queued, and its time in the queue doesn't count towards its deadline.
+/// A `Batch` or `Restore` write always waits in the client's queue for its node, and its time in the queue doesn't
+/// count towards its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bulk {
-    /// A read. Once the node has begun to send the response, that may take beyond the deadline.
+    /// A read of one page. Once the node has begun to send the response, the transfer may continue beyond the call's
+    /// deadline.
     Page,
-    /// A write of keys. It yields to other clients, and has a longer timeout before it is retried.
+    /// A write of a batch of keys. It yields to the writes of other clients, and has a longer timeout before it is
+    /// retried.
     Batch,
-    /// A write of a whole partition. It needn't yield: its swarm has no other writers.
+    /// A write that restores a whole partition. It doesn't have to yield to other clients, because a swarm that is
+    /// being restored has no other writers.
     Restore,
 }
 
@@ -110,9 +115,10 @@ impl Bulk {
 pub(crate) enum CallOutcome {
     /// The result of a write.
     Reply(Reply),
-    /// The result of a read, or the change that a wait was for.
+    /// The result of a read, or the change that a long poll was waiting for.
     Answer(QueryResult),
-    /// The node that has begun an export, and the export's number there.
+    /// A node has begun to export a partition. `export` is the id by which the client fetches the export from that
+    /// node.
     Exported { node: NodeId, export: u64 },
     /// A wait has ended without a change.
     Unchanged,

@@ -1,7 +1,8 @@
 //! Decides when a write may be sent, and gives it its sequence number.
 //!
-//! **Problem.** Under load, writes wait for each other: for room in a send window, and for sequence numbers. But a caller may
-//! stop polling a write that holds either, and a task for every write would slow all of them down.
+//! **Problem.** Under load, writes wait for each other: for room in a send window, which limits the writes in flight to
+//! one node, and for sequence numbers. But a caller may stop polling a write that holds either, and a task for every
+//! write would slow all of them down.
 //!
 //! **Method.** A write takes one of two lanes:
 //!
@@ -11,9 +12,9 @@
 //!   as the response arrives. A bulk write has a window of its own, with a far shorter queue at the node.
 //!
 //! Both lanes take their numbers from the client's session. So once a write is applied, the partition ignores a delayed
-//! request of an earlier write that was cancelled. If that session has no free number, a queued write waits for one of
-//! a *spare* session, which no direct write uses. A delayed request of one session may then be applied after a write of
-//! the other, as it may while an older write is unsettled.
+//! request of an earlier write that was cancelled. If that session has no free number, a queued write waits for a
+//! number of a second, *spare* session, which no direct write uses. A delayed request of one session may then be
+//! applied after a write of the other, as it may while an older write may still be retried.
 
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -39,7 +40,8 @@ const MAX_DIRECT_COST: usize = 4 * 1024;
 /// The highest cost of all direct writes of a client together: some 170 small ones, or 130 ms at 4 Mbit/s.
 const DIRECT_BYTES: usize = 64 * 1024;
 
-/// The two lanes, which all writes of a client share.
+/// The two ways in which a client sends writes: small writes go out directly while few are in flight, and all others
+/// queue in a window for their node. All writes of the client share this state.
 #[derive(Debug)]
 pub(crate) struct Lanes {
     // Invariant: the sum of the costs of all `DirectShare`s, at most DIRECT_BYTES.
@@ -68,7 +70,8 @@ impl Lanes {
     }
 }
 
-/// A write's part of the direct lane, until it is dropped.
+/// The bytes that one write has reserved of the client's budget for writes that are sent without queueing. Dropping
+/// this value frees them.
 pub(super) struct DirectShare<'a> {
     used: &'a AtomicUsize,
     cost: usize,
@@ -80,7 +83,7 @@ impl Drop for DirectShare<'_> {
     }
 }
 
-/// The lane of a write.
+/// Whether a write is sent directly from its caller's future, or is queued in the send window of its node.
 pub(super) enum Lane<'a> {
     Undecided,
     Direct(#[expect(dead_code, reason = "given back when dropped")] DirectShare<'a>),

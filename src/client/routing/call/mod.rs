@@ -1,16 +1,17 @@
 //! Routes one operation to the leader of its partition, and retries it until it has a response or its deadline is over.
 //!
 //! Each *attempt* finds the partition in the client's view, takes the node that the router suggests, and sends the
-//! request. `responses` decides what follows. A *round* makes up to [`MAX_HOPS`] attempts in a row, and the call backs
-//! off between rounds. Under load, a write first waits for a permit (`admission`).
+//! request. `responses` decides what follows. A *round* makes up to [`MAX_HOPS`] attempts in a row, and the *call*,
+//! which is the operation with all its attempts, backs off between rounds. Under load, a write first waits for a permit
+//! (`admission`).
 //!
 //! **Rules.** A final refusal, such as for missing rights or a full disk, ends the call. After any other refusal or a
 //! lost response, the call retries until its deadline, or until the partition has lacked a quorum for longer than a
 //! failover takes. A write keeps its sequence number, so it is applied once.
 //!
 //! Every attempt names its swarm, and nodes of other swarms refuse it. An empty swarm *dissolves* when its members move
-//! to another one of the same name. A write that may have been applied there ends as unknown; any other goes to the
-//! next swarm.
+//! to another one of the same name. A write that may have been applied there fails with an unknown outcome; any other
+//! request goes to the next swarm.
 //!
 //! A write is retried in the partition of its first attempt, which alone knows its sequence number. It moves to the
 //! half that has its key only when that partition refuses it as split.
@@ -51,24 +52,26 @@ pub(crate) use wait::Wait;
 /// The most attempts in one round, without a backoff in between.
 const MAX_HOPS: u32 = 4;
 
-/// One operation on its way to a partition.
+/// One client operation on a partition, with the state of its routing and retries.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Call<'a> {
     client: &'a Arc<ClientState>,
     options: &'a CallOptions,
     action: Action,
-    /// The call's role within a long transfer, if it is part of one.
+    /// The call's role within a bulk transfer, such as a listing or a restore, if it is part of one.
     bulk: Option<Bulk>,
     began: Timestamp,
     retries: Retries,
 
     // Where the next attempt goes.
-    /// The partition of a write of several keys or claims. If it is split, the write fails.
+    /// The partition that a write of several keys or lock claims must go to. If that partition splits, the write fails,
+    /// because its keys may then be in different halves.
     pinned_to: Option<PartitionRef>,
-    /// The swarm of the last attempt.
+    /// The swarm to which the last attempt was sent.
     swarm: Option<SwarmId>,
     tried: Tried,
-    /// Whether the next attempt needs a new view, because the cached one may have caused a failure.
+    /// Whether the next attempt must first fetch a new view of the swarm, because the cached view may have caused a
+    /// failure.
     refresh_view: bool,
     outage: Outage,
 
@@ -76,15 +79,17 @@ pub(crate) struct Call<'a> {
     /// The write's sequence number, from its first attempt on.
     in_flight: Option<InFlight>,
     lane: Lane<'a>,
-    /// Whether a task of the client polls the call. Only then may other writes wait for it.
+    /// Whether a spawned task polls the call, rather than the application. Only then may other writes wait for this
+    /// call, because an application may stop polling a future.
     is_in_task: bool,
     /// Whether an attempt is in flight.
     is_sending: bool,
-    /// Whether a bulk write gets a new deadline with its next permit: with the first, and after each refusal as overloaded.
+    /// Whether a bulk write gets a new deadline when it next leaves the client's queue. That happens the first time,
+    /// and after each refusal as overloaded.
     may_renew_deadline: bool,
-    /// When the call last found its key locked, or else when it began.
+    /// When the call last found its key locked by another client, or when the call began if that has not happened.
     key_locked_at: Timestamp,
-    /// The outbox that sends the first attempt of a lock's renewal together with others.
+    /// If the call renews a lock, the outbox that sends its first attempt in one message with other renewals.
     outbox: Option<&'a RenewalOutbox>,
 }
 
@@ -92,7 +97,7 @@ pub(crate) struct Call<'a> {
 enum NextStep {
     Done(CallOutcome),
     Fail(Error),
-    /// Retry at once, at another node.
+    /// Retry at once, at a node that this round has not tried yet.
     OtherNode,
     /// Retry at once, because the partition or its leader has changed.
     Reroute,
@@ -375,7 +380,7 @@ pub(crate) struct UnansweredWrite {
 }
 
 impl UnansweredWrite {
-    /// Retries the write with its sequence number, for as long as its partition is sure to remember that.
+    /// Retries the write with its sequence number, for as long as its partition is sure to remember that number.
     pub(crate) async fn finish(self, client: &Client) -> Result<Reply, Error> {
         let mut call = Call::new(client, Action::Write(self.operation)).in_task();
         call.in_flight = Some(self.in_flight);

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use roundtable_core::time::Timestamp;
 
-/// Since when the responses to a call have said that its partition can't serve.
+/// Tracks for how long the responses to a call have said that its partition can't serve, so that the call can fail
+/// before its deadline.
 #[derive(Default)]
 pub(super) struct Outage {
-    /// Since when nodes have reported that there is no quorum.
+    /// Since when nodes have reported that the partition has no quorum.
     pub(super) no_quorum_since: Option<Timestamp>,
-    /// Since when no node could name a leader that the client reaches.
+    /// Since when no node has named a leader of the partition that the client can reach.
     pub(super) no_leader_since: Option<Timestamp>,
 }
 

@@ -1,4 +1,5 @@
-//! Decides what a call does after each response: return it, fail, or retry, and where.
+//! Decides what a client's call does after each response: return the result, fail, or retry at the same node or another
+//! one.
 
 use std::mem::replace;
 

@@ -15,14 +15,14 @@ use roundtable_state_machine::Watch;
 use roundtable_wire::overload::ATTEMPT_TIMEOUT;
 use roundtable_wire::{MAX_WAIT_MS, Request};
 
-/// The usual length of a slice.
+/// The usual time for which a leader holds one long poll, which is called a slice.
 const WAIT_SLICE: Duration = Duration::from_secs(5);
 /// The length of a slice that only has to show that a leader responds again.
 const RESUME_SLICE: Duration = Duration::from_millis(250);
 
 const _: () = assert!(WAIT_SLICE.as_millis() <= MAX_WAIT_MS as u128);
 
-/// A call that waits for a change.
+/// A call that waits for a change of a key, a lock or a partition, by long polling.
 pub(crate) struct Wait<'a>(Call<'a>);
 
 impl<'a> Wait<'a> {
@@ -88,10 +88,11 @@ impl<'a> Wait<'a> {
     }
 }
 
-/// What a wait is for, and how far it has got.
+/// The state of a long poll: the change that it waits for, and whether a leader has responded yet.
 pub(crate) struct WaitState {
     pub(super) watch: Watch,
-    /// The length of the one slice after which the wait ends. `None`: it goes on until the deadline.
+    /// If set, the call sends one long poll of this length and then ends. `None`: it repeats the poll until its
+    /// deadline.
     only_slice: Option<Duration>,
     /// Whether a leader has responded that nothing has changed yet.
     has_response: bool,

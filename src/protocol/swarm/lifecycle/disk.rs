@@ -1,5 +1,5 @@
-//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike, except that a
-//! full disk takes deletions.
+//! Handles a disk that accepts no writes, because it is full or has stalled. The Raft groups treat both cases alike,
+//! except that a full disk still accepts deletions.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,12 +15,14 @@ use roundtable_wire::Refusal;
 /// stalled for a moment. Shorter than the deadline of a client.
 const OTHERS_GRACE: Duration = Duration::from_secs(2);
 
-/// Why disks accept no writes, if they do not.
+/// Whether this node's disk is full or has stalled, and whether the disks of other replicas have recently accepted no
+/// writes.
 #[derive(Debug, Default)]
 pub(crate) struct DiskState {
     full: bool,
     stalled: bool,
-    /// The first and the last of the recent refusals because of the disks of other replicas.
+    /// The times of the first and the last of the recent writes that were refused because the disks of other replicas
+    /// accept no writes.
     others: Option<(Timestamp, Timestamp)>,
 }
 

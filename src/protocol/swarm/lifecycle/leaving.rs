@@ -10,37 +10,38 @@ use roundtable_core::time::Timestamp;
 use roundtable_state_machine::StateMachine;
 use roundtable_wire::Leave;
 
-/// What a leaving node does with data that no other node takes over. Of several requests to leave, the greatest
-/// counts: a process that ends must not wait because a client asked as well.
+/// What a leaving node does with data that no other node takes over. If there are several requests to leave, the
+/// greatest variant counts, so that a process that is exiting doesn't wait just because a client also asked it to
+/// leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LastCopies {
-    /// Stay a member: a client requested the leave, and may not know what would be lost.
+    /// Keep the data and stay a member, because the client that requested the leave may not know what would be lost.
     Keep,
-    /// Stop, because the process ends: a data directory stays as it is, data in memory is lost.
+    /// Stop anyway, because the process is exiting. A data directory stays as it is, and data in memory is lost.
     End,
-    /// Delete it: the client requested that.
+    /// Delete the data and leave, because the client has explicitly requested that.
     Discard,
 }
 
 /// The progress of a leaving node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaveProgress {
-    /// It is still a member.
+    /// The node is still a member.
     Member,
-    /// It has left, and keeps no data.
+    /// The node has left, and keeps no data.
     Left,
-    /// It stops, keeps its data directory, and can return.
+    /// The node stops without leaving. It keeps its data directory, and can return.
     Ended,
 }
 
 /// What a node knows about the dataset blocks that it stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoredBlocks {
-    /// It has not read their directory since its start, so there may be any number.
+    /// The node has not read the directory of blocks since it started, so it may store any number of blocks.
     Unread,
-    /// Its last attempt to read their directory failed.
+    /// The node's last attempt to read the directory of blocks failed.
     Unreadable,
-    /// It stores so many.
+    /// The node stores `count` blocks. `stranded` counts those that it cannot hand over to another member.
     Counted { count: usize, stranded: StrandedBlocks },
 }
 
@@ -49,37 +50,39 @@ impl StoredBlocks {
         Self::Counted { count: 0, stranded: StrandedBlocks { all: 0, unreadable: 0, unlisted: 0 } };
 }
 
-/// The blocks of a node that no other member has or can get.
+/// Counts of a node's dataset blocks that no other member has or can get.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StrandedBlocks {
     pub all: usize,
-    /// Those that the node can't read. The other members refuse the rest.
+    /// How many of the stranded blocks this node can't read. The rest are stranded because the other members refuse
+    /// them.
     pub unreadable: usize,
-    /// Datasets whose directories can't be listed. Each counts as one unreadable block.
+    /// The number of datasets whose directories can't be listed. Each counts as one unreadable block.
     pub unlisted: usize,
 }
 
-/// When a leaving node may drop a block.
+/// When a leaving node may delete its copy of a dataset block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover {
-    /// When all its replicas have it.
+    /// When all members that should store the block have it.
     Complete,
-    /// When another member has it, and so do all replicas that can take it. The node can't stay a member.
+    /// When at least one other member has the block, and so do all members that should store it and are able to. This
+    /// applies if the node can't stay a member.
     Partial,
 }
 
-/// Data that no other node can take over.
+/// The data of a leaving node that no other node can take over.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct StuckData {
-    /// Partitions that hold data, or have no quorum.
+    /// The number of partitions that cannot be handed over, and that hold data or have no quorum.
     pub(crate) partitions: usize,
-    /// Partitions without a quorum, which may need this replica for one.
+    /// How many of the stuck partitions have no quorum. They may need this node's replica to regain one.
     pub(crate) without_quorum: usize,
-    /// Keys in all stuck partitions.
+    /// The number of keys in all stuck partitions.
     pub(crate) keys: usize,
-    /// Blocks of datasets.
+    /// The number of dataset blocks that cannot be handed over.
     pub(crate) blocks: usize,
-    /// Whether the directory of blocks can't be read, or blocks that no other member has.
+    /// Whether the node can't read its directory of dataset blocks, or can't read some blocks that no other member has.
     pub(crate) has_unreadable_blocks: bool,
 }
 
@@ -120,17 +123,17 @@ impl fmt::Display for StuckData {
     }
 }
 
-/// A node that hands over its data in order to leave.
+/// The state of this node while it hands over its data in order to leave.
 #[derive(Debug, Clone, Copy)]
 pub struct Leaving {
     pub(crate) last_copies: LastCopies,
-    /// The last reported number of replicas and blocks.
+    /// The number of remaining replicas and dataset blocks in the last `Draining` event.
     pub(crate) reported: usize,
     /// Since when none of the remaining data can be handed over.
     pub(crate) stuck_since: Option<Timestamp>,
-    /// Pools of shards still use this node. They are drained last, when the leave can no longer fail.
+    /// Whether any pool of shards still uses this node. Pools are moved away last, when the leave can no longer fail.
     pub has_pools: bool,
-    /// Only those pools hold the leave up.
+    /// Whether all data is handed over, so that the leave waits only for pools of shards to move away.
     pub awaits_pools: bool,
 }
 

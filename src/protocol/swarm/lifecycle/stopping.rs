@@ -1,11 +1,12 @@
-//! An orderly stop: the node keeps its replicas, and will return with them.
+//! Stops a node in an orderly way. The node keeps its replicas, and will return with them.
 //!
-//! It hands over its leaderships first. **Of two voters, it also gives up its vote**: two need each other, so the other one
-//! would stop with it. The leader demotes it to a learner, and promotes it again when it is back. A crash gets no such
-//! help, because the survivor can't tell it from a network partition.
+//! The node hands over its leaderships first. **If it is one of two voters, it also gives up its vote**, because two
+//! voters need each other for a quorum, so the other voter could not serve without it. The leader demotes it to a
+//! learner, and promotes it again when it is back. A crash gets no such help, because the survivor can't tell it from a
+//! network partition.
 //!
-//! With slow disks this takes many seconds. So after a client's request, the node tells its program to shut down only when
-//! the handover is complete. A signal leaves less time, because a supervisor may kill the process soon.
+//! With slow disks this takes many seconds. So after a client's request, the node tells its application to shut down
+//! only when the handover is complete. A signal leaves less time, because a supervisor may kill the process soon.
 //!
 //! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
 
@@ -29,20 +30,21 @@ use roundtable_wire::Message;
 /// to give up a vote, since the other voter can't take that.
 const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
 
-/// This node's stop, and that of the other one of two voters.
+/// The state of an orderly stop: either of this node, or of the other voter where a Raft group has only two.
 #[derive(Debug)]
 pub(crate) struct Stops {
     me: NodeId,
     swarm: SwarmId,
-    /// Since when this node is about to stop: it hands over its leaderships, and takes no part in placement.
+    /// Since when this node has been preparing to stop. From then on, it hands over its leaderships, and moves no
+    /// replicas.
     since: Option<Timestamp>,
-    /// Whether it has waited long enough for others to take over its leaderships.
-    // Invariant: only while it is about to stop.
+    /// Whether this stopping node has waited long enough for other nodes to take over its leaderships.
+    // Invariant: this is true only while the node is about to stop.
     is_overdue: bool,
-    /// Members that have said that they go on without this node's vote.
+    /// The members that have told this stopping node that they continue without its vote.
     // Invariant: all of them are linked.
     released_by: BTreeSet<NodeId>,
-    /// The member that stopped and left this node as the only voter.
+    /// The member that has stopped, and has left this node as the only voter of their Raft groups.
     // Invariant: it is not linked.
     partner: Option<NodeId>,
 }

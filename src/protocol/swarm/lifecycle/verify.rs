@@ -1,11 +1,12 @@
-//! Finds replicas that differ, as etcd's corruption check does.
+//! Finds replicas of a partition whose contents differ, as etcd's corruption check does.
 //!
 //! **Problem.** Raft keeps replicas equal only if disks keep what they have acknowledged, and the code has no bug.
 //! Nothing in Raft notices when that fails.
 //!
-//! **Method.** A leader asks the voters for the digest of their state at its last index. The question travels ahead of all
-//! later entries, so each voter can still take its state at exactly that index. Nothing is written, and no write waits.
-//! The leader tells the voters the result, so it outlasts a change of leaders. A node compares one partition at a time.
+//! **Method.** A leader asks the voters for the digest of their state at its last index. The request travels ahead of
+//! all later entries, so each voter can still take its state at exactly that index. Nothing is written, and no write
+//! waits. The leader tells the voters the result, so that the result outlasts a change of leaders. A node compares one
+//! partition at a time.
 //!
 //! A voter that has applied an entry which the leader lacks has *forked*, and never reaches that index. The leader takes
 //! the digest of the state at which it is stuck.
@@ -30,20 +31,21 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The least time from one slice of work on digests to the next.
 const SLICE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// One node's part in the comparisons, as a leader and as a voter.
+/// This node's part in comparing the replicas of each partition, both as a leader and as a voter. A *round* compares
+/// all partitions that the node leads, one at a time.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     me: NodeId,
     swarm: SwarmId,
     next_round: Timestamp,
     next_slice: Timestamp,
-    /// The partitions that this round has yet to look at, and those that it has found equal.
+    /// The partitions that the current round has yet to compare. `equal` has those whose replicas it has found equal.
     waiting: Vec<PartitionId>,
     equal: Vec<PartitionId>,
-    /// The voters that have missed a time limit in this round. It goes on without them.
+    /// The voters that have missed a time limit in the current round. The round continues without them.
     silent: Vec<NodeId>,
     current: Option<Comparison>,
-    // Invariant: this node has a replica of each.
+    // Invariant: this node has a replica of each of these partitions.
     differing: VecMap<PartitionId, ReplicaDigests>,
     outbox: VecDeque<(NodeId, PartitionId, VerifyStep)>,
 }
@@ -52,7 +54,7 @@ pub(crate) struct Verifier {
 struct Comparison {
     partition: PartitionId,
     voters: Vec<NodeId>,
-    /// The voters that have yet to answer, each with the index that it was asked for.
+    /// The voters that have yet to respond, each with the log index at which it was asked for its digest.
     awaited: VecMap<NodeId, u64>,
     digests: ReplicaDigests,
     until: Timestamp,
@@ -74,7 +76,7 @@ impl Verifier {
         }
     }
 
-    /// Begins a round, in place of one that is under way.
+    /// Begins a round of comparisons, replacing any round that is in progress.
     pub(crate) fn begin_round(&mut self, driver: &MultiRaft, now: Timestamp) {
         self.next_round = now + ROUND_INTERVAL;
         self.silent.clear();

@@ -1,11 +1,13 @@
-//! Where the members run.
+//! Tracks the machine and zone of each member, and spreads that knowledge.
 //!
-//! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
-//! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
-//! older binary would move the replicas back.
+//! Each member sends its own [`Host`] with its metadata. Members also pass on what they know and keep it on their
+//! disks, so all compute the same ring, even with a member that is away. Hosts affect the ring only from level 2 on: a
+//! leader with an older binary would move the replicas back.
 //!
-//! **A member's own word wins.** Its host and its profile bear its incarnation in gossip, and the highest counts. A member
-//! that hears of another run with its incarnation or a higher one, as after a rollback of its disk, outbids that.
+//! **What a member says about itself wins.** Its host and its profile (its labels, and whether it is stopping) carry
+//! its incarnation in gossip, and the highest incarnation counts. A member may hear of an earlier run of itself with
+//! the same incarnation or a higher one, for example after a rollback of its disk. It then takes a still higher
+//! incarnation.
 
 use std::collections::BTreeSet;
 
@@ -21,15 +23,15 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_ring::{Host, Hosts};
 use roundtable_wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
 
-/// Where the other members run, and their names.
+/// The machine, zone and name of each other member.
 #[derive(Debug)]
 pub(crate) struct KnownHosts {
     me: NodeId,
     swarm: SwarmId,
-    // Invariant: this node is not among them: its facts have its host.
+    // Invariant: this node is not among them, because its own metadata has its host.
     of: Hosts,
     names: VecMap<NodeId, NodeName>,
-    /// The member that this node last compared them with.
+    /// The member with which this node last compared the known hosts. The linked members take turns.
     told_to: Option<NodeId>,
 }
 
@@ -106,7 +108,7 @@ impl KnownHosts {
         messages
     }
 
-    /// The hosts as the members have told them, this node's included.
+    /// The hosts as the members have reported them, including this node's.
     pub(crate) fn told(&self, metadata: &KnownMetadata) -> Hosts {
         let others = self.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
         others.chain([(self.me, metadata.own().host.clone())]).collect()
@@ -134,7 +136,8 @@ impl KnownHosts {
         hosts
     }
 
-    /// Forgets the hosts of nodes that are no members. Returns the linked member whose turn it is to compare the rest.
+    /// Forgets the hosts of nodes that are no members. Returns the linked member whose turn it is to compare the
+    /// remaining hosts.
     pub(crate) fn tidy_up(
         &mut self,
         members: &KnownMembers,
@@ -191,7 +194,7 @@ impl JoinedMember {
         }
     }
 
-    /// A member has passed on what it knows.
+    /// Merges the hosts and names that another member has passed on.
     pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>, now: Timestamp) {
         for (node, host, name) in hosts {
             if node == self.me {
@@ -217,7 +220,8 @@ impl JoinedMember {
         }
     }
 
-    /// Tells a linked member what others say of it, because that would win over its own word.
+    /// Tells a linked member what other members say about its host, so that it can refute that. Otherwise, their
+    /// version would win over the member's own.
     pub(crate) fn ask_to_refute(&mut self, node: NodeId, said: Host) {
         let message = Message::Hosts { swarm: self.id, hosts: vec![(node, said, None)] };
         self.outputs.push_back(Output::Send { to: node, message });

@@ -1,11 +1,12 @@
-//! Which links a node keeps.
+//! Decides with which members a node keeps a link.
 //!
-//! In a small swarm, all. In a large one, it needs those with its neighbours in gossip, and with the nodes that hold its
-//! partitions or should. Every other present member is *spare*: it is dialled for a request, and the link closes when
-//! neither end has used it for a while. Raft's safety doesn't depend on links.
+//! In a small swarm, a node keeps links with all members. In a large swarm, it needs links with its neighbours in
+//! gossip, and with the nodes that hold, or should hold, replicas of its partitions. Every other present member is
+//! *spare*: it is dialled for a request, and the link closes when neither end has used it for a while. Raft's safety
+//! doesn't depend on links.
 //!
-//! A member behind a firewall can dial, but not be dialled. So a node whose dial fails asks for a call back, through a
-//! neighbour of that member.
+//! A member behind a firewall can dial, but not be dialled. So a node whose dial fails sends a request through a
+//! neighbour of that member, which asks the member to *call back*: to dial this node.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -31,21 +32,24 @@ const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a dial for a call back counts as under way: longer than all its retries.
 const DIALLING: Duration = Duration::from_secs(15);
 
-/// The links of a node in a large swarm.
+/// The members with which this node keeps a link, and the messages that wait for a link with any other member.
 #[derive(Debug)]
 pub(crate) struct NeededLinks {
     me: NodeId,
     swarm: SwarmId,
-    /// The members that it keeps a link with; `None`: all.
+    /// The members with which this node keeps a link. `None`: the swarm is small, so it keeps links with all members.
     needed: Option<BTreeSet<NodeId>>,
-    /// The neighbours that this node would have if no member were away. Dialling them heals a network partition.
+    /// The gossip neighbours that this node would have if no member were absent. The node keeps dialling them, so that
+    /// the swarm reconnects after a network partition.
     beside: BTreeSet<NodeId>,
-    /// Messages that wait for a link, until the next hello.
+    /// The messages that wait for a link, by receiver. They are dropped at the next round of hellos, a few seconds
+    /// later.
     // Invariant: at most MAX_UNSENT, and none for a linked member.
     unsent: VecMap<NodeId, Vec<Message>>,
     next_call_back: Timestamp,
-    /// Members that it dials only for a call back, and until when. If that fails, it asks for none: two that cannot dial
-    /// each other would do so for ever.
+    /// The members that this node dials only to request or make a call back (a dial in the opposite direction), each
+    /// with the time until which that lasts. If one of these dials fails, the node requests no call back. Otherwise,
+    /// two nodes that cannot dial each other would request call backs for ever.
     // Invariant: this node is not among them.
     calling: VecMap<NodeId, Timestamp>,
 }
@@ -160,7 +164,7 @@ impl NeededLinks {
         }
     }
 
-    /// A member doesn't need its link with this node.
+    /// Handles a member's message that it doesn't need its link with this node.
     pub(crate) fn hear_offer(
         &self,
         node: NodeId,
@@ -238,7 +242,8 @@ impl NeededLinks {
         }
     }
 
-    /// `caller` cannot dial `called`.
+    /// Handles the message that `caller` cannot dial `called`: dials `caller` if this node is `called`, and otherwise
+    /// passes the message on.
     pub(crate) fn call_back(
         &mut self,
         from: NodeId,
@@ -272,7 +277,7 @@ impl JoinedMember {
         self.links.is_sparse()
     }
 
-    /// Members have changed.
+    /// Chooses the links again, because the members have changed.
     pub(crate) fn choose_links_again(&mut self) {
         self.links.find_neighbours(&self.members);
         self.choose_links();
@@ -310,7 +315,7 @@ impl JoinedMember {
         self.peers.note_dial_back(node, has_answered, now);
     }
 
-    /// A dial has failed.
+    /// Handles a failed dial of `node`, by asking that member to dial this node instead.
     pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
         self.links.ask_call_back(node, &self.members, &self.peers, &mut self.rng, &mut self.outputs, now);
     }

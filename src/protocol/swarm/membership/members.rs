@@ -1,8 +1,8 @@
-//! The members of the swarm, and which of the absent ones the groups wait for.
+//! Tracks the members of the swarm, and which absent members the Raft groups wait for.
 //!
-//! Gossip forgets a dead member after an hour, and all members with a restart. So a member with data stays *missing*
-//! here until it is back or replaced. Meanwhile the node dials it, remembers it on disk, and names it to clients.
-//! Afterwards it is a [past member](super::past).
+//! Gossip forgets a dead member after an hour, and forgets all members when the node restarts. So a member with data
+//! stays *missing* here until it is back or replaced. Meanwhile, the node dials the missing member, remembers it on
+//! disk, and lists it for clients. A replaced member becomes a [past member](super::past).
 
 use std::collections::BTreeSet;
 
@@ -23,16 +23,16 @@ use roundtable_wire::MemberView;
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
 
-/// A member with data that is neither present nor replaced.
+/// A member with data that is absent, and whose replicas have not been replaced yet.
 #[derive(Debug)]
 enum Missing {
-    /// This node knew it before a restart, and gossip has not named it since.
+    /// This node knew the member before this node restarted, and gossip has not mentioned the member since.
     Unheard(RememberedMember),
-    /// As gossip last knew it.
+    /// Gossip has declared the member dead. This is its last record in gossip.
     Dead(Member),
 }
 
-/// The members that gossip knows, those that may return, and what operators have decided about them.
+/// The members that gossip knows, the absent members that may return, and the operators' placement policy.
 #[derive(Debug)]
 pub struct KnownMembers {
     me: NodeId,
@@ -40,10 +40,10 @@ pub struct KnownMembers {
     policy: PlacementPolicy,
     // Invariant: gossip knows none of them as present, or as having left.
     missing: VecMap<NodeId, Missing>,
-    /// The nodes that are shut out for good.
+    /// The nodes that were permanently expelled from the swarm.
     expelled: BTreeSet<NodeId>,
     pub(crate) past: PastMembers,
-    /// The last reported date, in milliseconds of Unix time.
+    /// The wall clock's time as the runtime last reported it, in milliseconds of Unix time.
     pub(crate) unix_ms: u64,
 }
 
@@ -152,7 +152,7 @@ impl KnownMembers {
         self.get(node).is_some_and(|member| member.state != MemberState::Left)
     }
 
-    /// Gossip has news of a member.
+    /// Updates the missing and past members after gossip has reported a change of `member`.
     pub(crate) fn note_presence(&mut self, member: &Member) {
         if member.state == MemberState::Dead && member.weight > 0 {
             self.missing.insert(member.node, Missing::Dead(member.clone()));
@@ -247,7 +247,8 @@ impl KnownMembers {
         })
     }
 
-    /// Whether gossip goes on without the spare links.
+    /// Whether this node is linked with most of its neighbours, so that gossip continues without the links to spare
+    /// members.
     pub(crate) fn has_neighbours(&self, peers: &Peers) -> bool {
         let near = self.gossip.neighbours().into_iter().flatten();
         let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| peers.is_linked(*node));
@@ -312,7 +313,7 @@ impl JoinedMember {
         &self.members
     }
 
-    /// These nodes are shut out for good.
+    /// Notes the nodes that were permanently expelled, and stops dialling those that are past members.
     pub(crate) fn set_expelled(&mut self, expelled: BTreeSet<NodeId>) {
         let past: Vec<NodeId> = self.members.past.nodes().filter(|node| expelled.contains(node)).collect();
         self.members.past.retain(|node| !expelled.contains(&node));

@@ -1,4 +1,5 @@
-//! What this node tells the others about itself, and what they have told.
+//! Keeps the metadata that members send each other about themselves: the protocol level, name, Redis port and host, and
+//! how far the partitions have doubled.
 
 use std::net::SocketAddr;
 
@@ -18,7 +19,7 @@ use roundtable_wire::MemberMetadata;
 #[derive(Debug)]
 pub(crate) struct KnownMetadata {
     me: NodeId,
-    /// The level of this binary.
+    /// The highest protocol level that this binary supports.
     binary: Level,
     // Invariant: own.level <= binary. Neither the level nor the growth goes back.
     own: MemberMetadata,
@@ -67,12 +68,12 @@ impl KnownMetadata {
         self.own.growth = growth;
     }
 
-    /// Returns whether the run is another one.
+    /// Sets the incarnation in this node's host. Returns whether it has changed.
     pub(crate) fn set_run(&mut self, start: u64) -> bool {
         std::mem::replace(&mut self.own.host.start, start) != start
     }
 
-    /// Returns whether the port is news.
+    /// Sets the address of this node's Redis port. Returns whether it has changed.
     pub(crate) fn set_redis(&mut self, port: SocketAddr) -> bool {
         self.own.redis.replace(port) != Some(port)
     }
@@ -84,7 +85,7 @@ impl KnownMetadata {
             if before.machine == host.machine { before.previous_machine } else { before.machine };
     }
 
-    /// Returns whether a member's facts are news.
+    /// Stores a member's metadata. Returns whether it has changed.
     pub(crate) fn hear(&mut self, from: NodeId, metadata: MemberMetadata) -> bool {
         let is_news = self.told.get(&from) != Some(&metadata);
         self.told.insert(from, metadata);
@@ -95,7 +96,7 @@ impl KnownMetadata {
         self.told.get(&node)?.redis
     }
 
-    /// Forgets the facts of nodes that are no members any more.
+    /// Forgets the metadata of nodes that are no longer members.
     pub(crate) fn forget_former(&mut self, members: &KnownMembers, peers: &Peers) {
         self.told.retain(|node, _| peers.is_linked(*node) || members.get(*node).is_some());
     }

@@ -1,4 +1,4 @@
-//! Who the other members are, where they run, and how well this node reaches them.
+//! Tracks who the other members are, where they run, and how well this node reaches them.
 
 pub(crate) mod hosts;
 pub(crate) mod links;

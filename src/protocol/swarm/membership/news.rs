@@ -1,8 +1,8 @@
-//! Spreads who leads, and where the members run, through a large swarm.
+//! Spreads the partitions' leaders, and the members' machines and zones, through a large swarm.
 //!
-//! A member tells these itself only to the nodes that it is linked with. So each passes on to its neighbours what is new
-//! to it, once. A message may be lost, so on each new link, and with every hello on one, two members compare checksums
-//! of what they know, and send all of it if those differ.
+//! A member announces its own leaderships and host only to the nodes that it is linked with. So each node passes on to
+//! its gossip neighbours what is new to it, once. A message may be lost, so on each new link, and every few seconds on
+//! one existing link, two members compare checksums of what they know, and send all they know if the checksums differ.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use roundtable_wire::{Checksums, Message};
 /// Least time between two messages with news.
 const NEWS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is still to be passed on.
+/// The partitions with a new leader, and the members with a new host, that this node has yet to pass on to its gossip
+/// neighbours.
 #[derive(Debug, Default)]
 pub(crate) struct PendingNews {
     pub(crate) leaders: BTreeSet<PartitionId>,
@@ -50,7 +51,7 @@ impl JoinedMember {
         }
     }
 
-    /// A member has passed on who leads.
+    /// Merges the partitions' leaders that another member has passed on.
     pub fn hear_leaders(&mut self, leaders: Vec<(PartitionId, u64, NodeId)>) {
         for (partition, term, leader) in leaders {
             if self.leaders.get(partition).is_none_or(|(known, _)| known < term) {

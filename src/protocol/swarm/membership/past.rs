@@ -1,8 +1,9 @@
-//! Members with a directory that were replaced while they were away.
+//! Remembers *past members*: members with a data directory whose replicas were replaced while they were away.
 //!
-//! They count for neither the ring nor the brake. But such a member may return at the only address that has not changed,
-//! so the node keeps dialling it, also after a restart. Views list it for as long as gossip would. The lists of peers and
-//! of names have it for as long as it is dialled, so that an operator can remove it.
+//! A past member is not on the ring, and no move of a replica waits for it. But it may return at the only address in
+//! the swarm that has not changed, so the node keeps dialling it, also after a restart. Views list a past member for as
+//! long as gossip would. The lists of peers and of names include it for as long as it is dialled, so that an operator
+//! can remove it.
 
 use std::time::Duration;
 
@@ -22,16 +23,17 @@ const LISTED_FOR: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct PastMember {
     pub(crate) member: RememberedMember,
     pub(crate) name: Option<NodeName>,
-    /// In milliseconds of Unix time.
+    /// When the member died, in milliseconds of Unix time.
     pub(crate) died_ms: u64,
 }
 
-/// The past members, in the order of their replacement.
+/// The members with a data directory that were replaced while they were away, in the order of their replacement. The
+/// node keeps dialling them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastMembers(Vec<PastMember>);
 
 impl PastMembers {
-    /// Returns the member that has made room, if any.
+    /// Adds a past member. Returns the oldest one if it was dropped to make room.
     pub(crate) fn add(&mut self, past: PastMember) -> Option<NodeId> {
         self.retain(|node| node != past.member.node);
         self.0.push(past);
@@ -54,7 +56,7 @@ impl PastMembers {
         self.0.iter().filter_map(|past| Some((past.member.node, past.name.clone()?)))
     }
 
-    /// Those that views list at this date.
+    /// The past members that views list at this time.
     pub(crate) fn listed(&self, unix_ms: u64) -> impl Iterator<Item = MemberView> {
         let is_recent =
             move |past: &&PastMember| Duration::from_millis(unix_ms.abs_diff(past.died_ms)) < LISTED_FOR;

@@ -1,7 +1,8 @@
-//! The members' labels, and which members have stopped rather than crashed.
+//! Tracks each member's *profile*: its labels, and whether it has stopped rather than crashed.
 //!
-//! A [`Profile`] holds for one incarnation of a member, and travels just ahead of that member's host. So a node that knows
-//! the host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
+//! A [`Profile`] holds for one incarnation of a member, and is sent just before that member's host (its machine and
+//! zone). So a node that knows the host knows the labels, and a restart ends the profile. A running member without
+//! labels has no profile, and costs nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,11 +22,13 @@ use roundtable_wire::{
 /// Time for a node to hear of all members after its start, and of the host of a new member.
 const LEARNING: Duration = Duration::from_secs(5);
 
-/// The known profiles, this node's included.
+/// The known profiles of the members, including this node's. A profile has a member's labels, and says whether the
+/// member has announced a stop.
 #[derive(Debug)]
 pub(crate) struct Profiles {
     known: VecMap<NodeId, Profile>,
-    /// The members that have died with their profiles, and have not named a run since. Gossip may tell of a return first.
+    /// The members that had a profile when they died, and have not sent their host since. Their labels may be outdated,
+    /// because gossip may report a member's return before its new profile arrives.
     doubted: BTreeSet<NodeId>,
 }
 
@@ -76,7 +79,8 @@ impl Profiles {
         }
     }
 
-    /// A member's host says that it is in this run. If that is no news, the profile of the next one may have overtaken it.
+    /// Notes the incarnation in a member's host, and drops a profile of another incarnation if the host `is_news`.
+    /// Otherwise the profile stays, because it may belong to the next incarnation and have overtaken its host.
     pub(crate) fn note_run(&mut self, node: NodeId, start: u64, is_news: bool) {
         self.doubted.remove(&node);
         if is_news && self.get(node).is_some_and(|profile| profile.start != start) {

@@ -1,9 +1,9 @@
-//! Replaces a member in memory as soon as its successor is there.
+//! Replaces a missing member that kept its data in memory as soon as a new member, its *successor*, joins.
 //!
-//! A deployment restarts applications one after the other. A node in memory returns as a new one, so if the old one
-//! kept its place on the ring, its partitions would have only two replicas when the next application ends. So a missing
-//! member in memory loses its place when another member joins. The ring changes then anyway. If the member was only cut
-//! off, it gets its place back, and the price is one move of its replicas.
+//! A deployment restarts applications one after the other. A node in memory returns with a new id, so if the old member
+//! kept its place on the ring, its partitions would have only two replicas when the next application exits. So a
+//! missing member in memory loses its place when another member joins. The ring changes then anyway. If the member was
+//! only cut off, it gets its place back, and the price is one move of its replicas.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ const OVERLAP: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct Successors {
-    /// `false`: every dead member keeps its place for the time that the user has set.
+    /// Whether a new member replaces a missing member that kept its data in memory. If `false`, every dead member keeps
+    /// its place on the ring for the time that the user has set.
     are_expected: bool,
     /// When the last new member with data joined.
     last_joined: Option<Timestamp>,

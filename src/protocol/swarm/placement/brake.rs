@@ -1,14 +1,15 @@
 //! Delays moves of replicas while missing members are likely to return.
 //!
 //! The ring follows from gossip alone, so it drops a member `--replace-after` after its death. But when a switch has
-//! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks a
-//! missing member, a node copies no replica and no block to the members that it knew before:
+//! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks
+//! a missing member, a node copies no replica and no block to the members that it knew before. The *brake* is then on.
+//! This applies:
 //!
 //! - while it [is cut off](roundtable_wire::SwarmView::is_cut_off), and for a while afterwards;
-//! - for `--replace-after` from its restart, if gossip has no word of that member, as after a power cut.
+//! - for `--replace-after` from its restart, if gossip has not mentioned that member, as after a power cut.
 //!
-//! Waiting can't help a group that has too few voters, or one that is leaving, lost or given up. Such a group goes on.
-//! So do the copies for a member that joins.
+//! Waiting can't help a group that has too few voters, or has a voter that is leaving, has lost its data, or was
+//! expelled or removed. The moves of that group continue. So do the copies to a member that joins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,14 +27,15 @@ const MIN_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct MoveBrake {
-    /// `--replace-after`, which bounds every wait.
+    /// The value of `--replace-after`, which is the longest time for which any move of replicas is delayed.
     limit: Duration,
     cut_off_since: Option<Timestamp>,
-    /// The end of the wait after the last outage.
+    /// Until when moves of replicas are delayed after the last outage.
     outage_wait_ends: Timestamp,
-    /// The end of the wait for members that this node knew before its restart.
+    /// Until when this node waits for the members that it knew before its restart.
     restart_wait_ends: Timestamp,
-    /// While the brake is on: the members from the moment when it went on.
+    /// While moves of replicas are delayed, the members at the time when the delay began. Only members that joined
+    /// later get copies. `None`: moves are not delayed.
     earlier: Option<Arc<BTreeSet<NodeId>>>,
 }
 
@@ -59,7 +61,7 @@ impl MoveBrake {
         self.earlier.as_ref().is_some_and(|earlier| !earlier.contains(&node))
     }
 
-    /// An operator has given up the missing members.
+    /// Ends all delays, because an operator has given up on the missing members.
     pub(crate) fn release(&mut self) {
         *self = Self::new(self.limit);
     }

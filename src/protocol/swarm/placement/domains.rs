@@ -1,8 +1,10 @@
-//! Keeps the replicas of a group in different machines and zones while members are away.
+//! Keeps the replicas of a Raft group in different *failure domains*, which are machines or zones, while members are
+//! away.
 //!
-//! **The death of one of three domains moves nothing.** With one replica in each, the dead domain may return and stand
-//! in for either of the others. With its replicas rebuilt in those two, it could not. So a group waits for a durable
-//! voter there, until a third domain has members again or the voter is expelled or removed.
+//! **If one of three domains fails, no replica moves.** While each domain has one replica, the failed domain may return
+//! and form a majority with either of the other two. If its replicas were rebuilt in those two domains, it could not.
+//! So a group waits for a durable voter in the failed domain, until a third domain has members again or the voter is
+//! expelled or removed.
 
 use crate::swarm::membership::peers::Peers;
 use crate::swarm::{JoinedMember, KnownMembers, NeededLinks, ReplicaPlacement};
@@ -48,7 +50,7 @@ impl ReplicaPlacement {
         }
         targets.sort_by_key(|node| (wanted.iter().position(|it| it == node).unwrap_or(usize::MAX), *node));
         if targets.len() > 2 {
-            // Beside two targets, the voter stays anyway.
+            // With only two targets, the absent voter stays anyway.
             targets.extend(voters.iter().filter(|node| !stays(node) && may_return(node)));
             targets.truncate(replicas.get());
         }

@@ -1,16 +1,19 @@
 //! Doubles the partitions, without a central map.
 //!
-//! 1. A member is asked to grow, or hears that another one has come further. It tells the others with its facts.
-//! 2. Each leader splits its group (`replication`). The child stays with its parent's replicas for now.
-//! 3. A member that has heard of a leader of every child knows that all partitions have the new depth, and tells that,
-//!    too. From then on the view and the ring have twice the partitions, and these move to their places.
+//! 1. A member is asked to grow, or hears that another one has grown further. It tells the other members in its
+//!    metadata.
+//! 2. Each leader splits its Raft group (see `roundtable-replication`). The new half, the *child*, stays on the nodes
+//!    of its parent for now.
+//! 3. A member that has heard of a leader of every child knows that all partitions have the new *depth* (the number of
+//!    splits), and tells that, too. From then on the view and the ring have twice the partitions, and the children move
+//!    to their own nodes.
 //!
 //! Meanwhile, clients learn of each split from a refusal. Safety depends on none of this: a partition compares the depth
 //! of each request with its own.
 //!
 //! **After a recovery**, a partition may serve at a depth that its earlier generation had left behind. Nodes of that
-//! generation still say that all partitions are split. A node with a replica of the recovered one follows them only as
-//! fast as it splits, so its clients keep asking the partition that has their keys.
+//! generation still say that all partitions are split. A node with a replica of the recovered partition raises its own
+//! depth only as fast as that partition splits, so its clients keep asking the partition that has their keys.
 
 use super::STEP_INTERVAL;
 use crate::Output;
@@ -39,7 +42,7 @@ impl JoinedMember {
         Err(Refusal::BadRequest(why))
     }
 
-    /// The swarm has grown at least so far.
+    /// Notes that the swarm has grown at least this far, and follows it.
     pub fn hear_growth(&mut self, growth: Growth, now: Timestamp) {
         if self.layout.division().at(growth.target()).is_some() {
             self.layout.hear(growth);

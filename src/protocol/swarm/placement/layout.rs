@@ -13,10 +13,10 @@ use roundtable_wire::Request;
 #[derive(Debug)]
 pub(crate) struct PartitionLayout {
     swarm: SwarmId,
-    /// The partitions at the depth that all have reached.
-    // Invariant: that is the depth of this node's growth.
+    /// The swarm's partitions after the last doubling that all of them have completed.
+    // Invariant: the depth of this division equals that of the growth in this node's metadata.
     division: Division,
-    /// The furthest that the swarm is said to have grown.
+    /// The furthest progress in doubling the partitions that this node has heard of.
     // Invariant: this node's growth <= heard.
     heard: Growth,
 }
@@ -35,7 +35,7 @@ impl PartitionLayout {
         self.division
     }
 
-    /// Returns whether the partitions have changed.
+    /// Sets the division that all partitions have reached. Returns whether it has changed.
     pub(crate) fn reach(&mut self, division: Division) -> bool {
         std::mem::replace(&mut self.division, division) != division
     }

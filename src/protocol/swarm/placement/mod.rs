@@ -1,8 +1,8 @@
-//! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
-//! move towards it.
+//! Places partitions on members: each change of the members produces a new ring, and the Raft groups that this node
+//! leads move towards it.
 //!
-//! The ring follows from what gossip says, with the age of each death, so all members compute the same one. What only this
-//! node has seen may delay a step, but doesn't change the ring.
+//! The ring follows from what gossip says, including how long each dead member has been dead, so all members compute
+//! the same ring. What only this node has seen may delay a move, but doesn't change the ring.
 
 pub(crate) mod brake;
 pub(crate) mod domains;
@@ -52,7 +52,7 @@ const MAX_MOVES: usize = 16;
 /// In a large swarm, each member adds this to the least time between two rings: the work of building one grows with them.
 const RING_PAUSE: Duration = Duration::from_millis(2);
 
-/// A member that is remembered across a restart.
+/// A member that this node saves on its disk, in order to dial it after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RememberedMember {
     pub node: NodeId,
@@ -60,13 +60,15 @@ pub struct RememberedMember {
     pub addresses: Vec<String>,
 }
 
-/// What else a node remembers about the members, itself included.
+/// What a node saves about the members in addition to their addresses and hosts: their names, the replaced members, and
+/// whether the node itself is still joining.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberNotes {
     pub(super) names: Vec<(NodeId, NodeName)>,
-    /// This node has never been ready in its swarm.
+    /// Whether this node has never been ready in its swarm.
     pub is_joining: bool,
-    /// These have a file of their own, because released versions read the notes.
+    /// The members that were replaced while they were away. They are saved in a file of their own, because released
+    /// versions read the file with the other fields.
     #[serde(skip)]
     pub past: PastMembers,
 }
@@ -79,7 +81,7 @@ struct LeadTransfer {
     at: Timestamp,
 }
 
-/// The ring, what it was built from, and when to look at it again.
+/// The current ring, the inputs from which it was built, and when to rebuild it or to compare the Raft groups with it.
 #[derive(Debug)]
 pub(super) struct ReplicaPlacement {
     ring: Ring,
@@ -90,17 +92,18 @@ pub(super) struct ReplicaPlacement {
     level: Level,
     /// Whether members or hosts may have changed since the ring was built.
     is_stale: bool,
-    /// In a large swarm, the ring is not built again before this time.
+    /// In a large swarm, the ring is not rebuilt before this time.
     next_build: Timestamp,
-    /// When to compare the groups with the ring next.
+    /// When this node next compares the replicas of its Raft groups with the ring.
     reconcile_at: Timestamp,
     /// When the ring last changed.
     built_at: Timestamp,
-    /// When the next dead member leaves the ring.
+    /// When the next dead member loses its position on the ring.
     next_expiry: Timestamp,
-    /// This node's last transfer of each group, if it is still linked with the receiver.
+    /// For each partition, this node's last attempt to transfer the leadership. An entry is dropped when the link with
+    /// the receiver breaks.
     transferred: VecMap<PartitionId, LeadTransfer>,
-    /// Whether the node has reported that its data depends on members in memory.
+    /// Whether the node has reported that the data on its disk needs members in memory for a quorum.
     depends_on_memory: bool,
 }
 
@@ -360,7 +363,7 @@ impl JoinedMember {
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let mut hosts = hosts.unwrap_or_default();
-        // A new run changes no ring.
+        // A member's new incarnation must not change the ring.
         for host in hosts.values_mut() {
             host.start = 0;
         }

@@ -1,8 +1,8 @@
-//! Follows the [`PlacementPolicy`], and spreads it: each member keeps it on its disk, and sends it before its facts.
+//! Follows the [`PlacementPolicy`], and spreads it: each member keeps it on its disk, and sends it before its metadata.
 //!
-//! **A removal deletes nothing.** The node loses its place on the ring, and no group waits for it. Each group then takes
-//! its vote away by an ordinary change, which needs a quorum. If the node returns, it serves the groups that still count
-//! on it, and hands over what it has, as a leaving node does. It ends only when it holds nothing.
+//! **A removal deletes nothing.** The removed node loses its place on the ring, and no group waits for it. Each group
+//! then takes its vote away by an ordinary change, which needs a quorum. If the node returns, it serves the groups that
+//! still count on it, and hands over what it has, as a leaving node does. It stops only when it holds nothing.
 
 use crate::Output;
 use crate::swarm::{JoinedMember, LastCopies};

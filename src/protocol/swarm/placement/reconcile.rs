@@ -1,7 +1,7 @@
 //! Moves a partition's replicas to where the ring wants them, one safe step at a time.
 //!
 //! Only a group's leader takes steps. Each step is a Raft membership change that is refused unless it is based on the
-//! group's current configuration, so two nodes that both believe to lead cannot undo each other's changes.
+//! group's current configuration, so two nodes that both believe that they lead cannot undo each other's changes.
 //!
 //! The order keeps every intermediate configuration at least as safe as the one before. First, add new replicas as
 //! learners, which costs no quorum. Once they have caught up and are linked, promote them and remove unwanted
@@ -13,14 +13,14 @@
 //! the absent one. Only a voter that leaves the swarm goes regardless: waiting would not keep it.
 //!
 //! **A death never leaves two voters.** Three voters with a dead one need the same two nodes as two voters do, but the
-//! dead one may return and stand in for either. So it keeps its vote until a successor has one. The same holds
-//! for the fifth voter beside four.
+//! dead one may return and form a majority with either of them. So it keeps its vote until a successor has one. The
+//! same holds for a dead fifth voter next to four living ones.
 
 use std::cmp::Reverse;
 
 use roundtable_core::id::NodeId;
 
-/// A group as its leader sees it.
+/// The replicas of a Raft group as its leader sees them. This is the input for choosing the next move.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GroupView {
     /// The nodes whose replicas vote.
@@ -29,17 +29,18 @@ pub(crate) struct GroupView {
     pub(crate) learners: Vec<(NodeId, bool)>,
     /// The voters that cannot be reached, and may return with their replicas.
     pub(crate) away: Vec<NodeId>,
-    /// The replicas that have lost their data. They are no targets until they are removed.
+    /// The replicas that have lost their data. Their nodes get no new replica until the lost one is removed from the
+    /// group.
     pub(crate) lost: Vec<NodeId>,
     /// The voters that are leaving the swarm, or that an operator has removed.
     pub(crate) leaving: Vec<NodeId>,
-    /// The learners on the leader's machine, or in its zone.
+    /// The learners that may fail together with the leader, because they are on its machine or in its zone.
     pub(crate) beside: Vec<NodeId>,
-    /// The learners that stay, even if they are no targets.
+    /// The learners that stay in the group even if the ring doesn't want a replica on their nodes.
     pub(crate) kept: Vec<NodeId>,
 }
 
-/// The next step of one group.
+/// The next change that moves a Raft group's replicas or leader towards what the ring wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PlacementStep {
     /// Add learners on these nodes.

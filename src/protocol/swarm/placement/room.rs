@@ -1,9 +1,10 @@
-//! Places replicas around members that have no room for them.
+//! Chooses other members for replicas that don't fit into the memory of the member that the ring has chosen.
 //!
 //! The ring follows weights, not loads, so it may give a member more than its memory holds. That member refuses the
-//! snapshot (`replication`), and stays a learner without data, which the leader asks again from time to time. Meanwhile
-//! another member stands in: one that votes already, else the heaviest. If none has room, the group keeps the voters that
-//! it has, dead ones too. Only one that leaves or is removed goes without a successor.
+//! snapshot (see `roundtable-replication`), and stays a learner without data, which the leader asks again from time to
+//! time. Meanwhile, another member holds the replica: one that votes already, or else the one with the highest weight.
+//! If no member has room, the group keeps its current voters, including dead ones. Only a voter that leaves or is
+//! removed is dropped without a successor.
 
 use std::cmp::Reverse;
 

@@ -1,11 +1,12 @@
-//! Whether this node holds data.
+//! Decides whether this node holds data, that is, whether its weight is above 0.
 //!
-//! A member of weight 0 gossips, routes, serves ports and runs jobs, but is not on the ring. So it may vanish at any time.
-//! An application that runs for seconds must be such a member: as a voter, it would take a quorum with it.
+//! A member of weight 0 gossips, routes, serves ports and runs jobs, but is not on the ring. So it may vanish at any
+//! time. An application that runs for seconds must have the weight 0: if it were a voter, its exit could cost a
+//! partition its quorum.
 //!
-//! **The joiner decides, once, before any member knows it**, so no agreement is needed. It listens until it knows the
-//! members and which of them have disks. Without data it keeps listening until the swarm has level 3, because older
-//! binaries take the weight 0 for 1.
+//! **The joining node decides, once, before any member knows it**, so no agreement is needed. It only listens to gossip
+//! until it knows the members and which of them have disks. Without data it keeps listening until the swarm has level
+//! 3, because older binaries take the weight 0 for 1.
 
 use std::time::Duration;
 
@@ -19,28 +20,30 @@ use roundtable_core::vec_map::VecMap;
 /// How long a joiner waits to learn whether a member has a disk. Then it goes by the other members, and asks again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// When a node that joins a swarm takes its share of the data.
+/// In which swarms a joining node takes a share of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TakesData {
-    /// In any swarm, by its weight.
+    /// The node takes the share that its weight gives it, in any swarm.
     Always,
-    /// Unless at least half of the members with data have disks: for a node in memory.
+    /// The node takes its share unless at least half of the members with data store it on disk. This is the rule for a
+    /// node in memory.
     UnlessOnDisks,
 }
 
-/// A joiner that has not chosen its weight yet.
+/// The state of a joining node that has not yet decided whether it will hold data.
 #[derive(Debug)]
 pub(crate) struct Undecided {
-    /// Its weight if it takes data.
+    /// The weight that the node takes if it decides to hold data.
     weight: u32,
-    /// The members that it has asked whether they have a disk, and their answers. Binaries of level 1 tell no host.
+    /// The members that the node has asked whether they store data on disk, each with its response if that has arrived.
+    /// The node must ask because binaries of level 1 don't announce their host.
     asked: VecMap<NodeId, Option<bool>>,
-    /// When it stops waiting for answers; `None`: it doesn't know the members yet.
+    /// When the node stops waiting for the members' responses. `None`: it doesn't know the members yet.
     pub(crate) waits_until: Option<Timestamp>,
 }
 
 impl JoinedMember {
-    /// This node joins the swarm, or returns to it.
+    /// Begins to choose this node's weight, when it joins the swarm or returns to it.
     pub(crate) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
         if weight == 0 {
             self.outputs.push_back(Output::Event(NodeEvent::WithoutData));
@@ -85,7 +88,7 @@ impl JoinedMember {
         }
     }
 
-    /// `None`: too little is known yet.
+    /// Whether this joining node should hold data. `None`: too little is known yet.
     fn should_take_data(&mut self, undecided: &mut Undecided, now: Timestamp) -> Option<bool> {
         if !self.members.gossip().has_heard_all() {
             undecided.waits_until = None;

@@ -1,8 +1,8 @@
 //! Admits clients' writes to the logs of all partitions that this node leads: see [`roundtable_wire::overload`].
 //!
 //! **Rules.** A write is refused as overloaded, and not applied, if it finds the queue full, or has waited for half of
-//! the time after which its client would repeat it. A retry of a write that waits or is under way adds no work: it gets
-//! the same response.
+//! the time after which its client would repeat it. A retry of a write that is queued or in flight adds no work: it
+//! gets the same response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ const TARGET: Duration = Duration::from_millis(100);
 /// A report shows the delays and refusals of the last period of this length, and of the current one.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// What all attempts of one write have in common: the partition, the size and the write's own id.
+/// What identifies all attempts of one write: the partition, the write's size and its id.
 type WriteKey = (Span, usize, WriteId);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,11 +50,11 @@ impl WriteId {
     }
 }
 
-/// A write that is not answered yet.
+/// A client's write that is queued or in flight, and has no response yet.
 #[derive(Debug)]
 struct OpenWrite {
     key: Option<WriteKey>,
-    /// The request ids of its later attempts.
+    /// The request ids of the write's retries, which get the same response as the first attempt.
     retries: Vec<u64>,
     arrived: Timestamp,
     stage: Stage,
@@ -66,10 +66,11 @@ enum Stage {
     Admitted(Pass),
 }
 
-/// The writes of clients that this node has not answered yet.
+/// The admission control for clients' writes: it holds the writes to which this node has not responded yet, and decides
+/// when each may enter a partition's log.
 #[derive(Debug)]
 pub struct WriteAdmission {
-    /// Each write with its request id.
+    /// The queue of writes that wait for admission, each with its request id.
     queue: WriteQueue<(u64, Box<Request>)>,
     open: RequestMap<OpenWrite>,
     // Invariant: by_key[k] == id exactly when open[id].key == Some(k).
@@ -201,11 +202,11 @@ impl WriteAdmission {
     }
 }
 
-/// Counts delays and refusals.
+/// Measures how long writes wait for admission, and how many are refused as overloaded.
 #[derive(Debug, Default)]
 struct LoadMeter {
     totals: NodeLoad,
-    /// The latest period with an even number, and that with an odd one.
+    /// The measurements of the last two periods of time, indexed by whether the period's number is even or odd.
     periods: [Period; 2],
 }
 

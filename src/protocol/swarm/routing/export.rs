@@ -1,4 +1,5 @@
-//! Exports of partitions, which clients fetch in pieces: bounded in number, bytes and time.
+//! Keeps the exports of partitions that clients fetch in pieces for a backup. Exports are limited in number, size and
+//! lifetime.
 //!
 //! An export is the state of a partition at one moment, so that it is consistent. It shares the keys with the partition,
 //! and each piece is encoded when the client asks for it: so an export needs memory only for what changes meanwhile, and
@@ -29,27 +30,28 @@ const MAX_FETCHED: usize = 64;
 
 #[derive(Debug)]
 struct Export {
-    /// What was not fetched yet.
+    /// The part of the partition's state that the client has not fetched yet.
     rest: Frozen,
-    /// The last piece, in case the response is lost, and where it begins.
+    /// The piece that was sent last, kept in case the response is lost. `offset` is where it begins in the export.
     piece: Vec<u8>,
     offset: u64,
-    /// The size of the state: all of it may change meanwhile.
+    /// The size of the partition's state in bytes. The export may need that much memory, because all keys may change
+    /// while it is fetched.
     bytes: usize,
     dropped_at: Timestamp,
 }
 
-/// The exports of one node.
+/// The exports that this node keeps: consistent copies of partitions, which clients fetch in pieces.
 #[derive(Debug)]
 pub(crate) struct Exports {
     kept: BTreeMap<u64, Export>,
-    /// Requests whose export is not created yet, by request id, with the size of the state.
+    /// The bytes that are reserved for exports that are not created yet, by request id.
     reserved: BTreeMap<u64, usize>,
     // Invariant: (t, e) is in `due` exactly when kept[e].dropped_at == t.
     due: BTreeSet<(Timestamp, u64)>,
     // Invariant: bytes == sum over `kept` of bytes and over `reserved`.
     bytes: usize,
-    /// The last exports that were fetched, each with its length.
+    /// The ids and lengths of the last exports that were completely fetched, for clients that ask for the end again.
     fetched: VecDeque<(u64, u64)>,
     next: u64,
     most_bytes: usize,

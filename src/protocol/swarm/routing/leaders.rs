@@ -1,4 +1,4 @@
-//! Which node leads each partition, as far as this one knows: it forwards requests there.
+//! Tracks which node leads each partition, as far as this node knows, so that it can forward requests to the leader.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,12 +15,14 @@ use roundtable_wire::Message;
 
 #[derive(Debug, Default)]
 pub(crate) struct KnownLeaders {
-    /// By the id of each partition: its term and its leader. While the swarm grows, also for the children.
+    /// The latest known Raft term and leader of each partition, indexed by the partition's id. While the swarm doubles
+    /// its partitions, this includes the new ones.
     terms: Vec<Option<(u64, NodeId)>>,
-    /// The leaders that have said so themselves.
+    /// The partitions whose leader has itself told this node that it leads, each with that leader.
     // Invariant: all of them are linked.
     announced: VecMap<PartitionId, NodeId>,
-    /// Partitions that this node has come to lead since its last announcement.
+    /// The partitions of which this node has become the leader, and which it has not announced to the other members
+    /// yet.
     unannounced: BTreeSet<PartitionId>,
     /// How often this node became the leader of a partition.
     pub(crate) elections: u64,
@@ -57,7 +59,7 @@ impl KnownLeaders {
         Ok(())
     }
 
-    /// While the swarm grows, with the children that don't exist yet.
+    /// The ids of all partitions. While the swarm grows, this includes the children that don't exist yet.
     pub(crate) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..).map(PartitionId).take(self.all().len())
     }
@@ -142,8 +144,8 @@ impl JoinedMember {
         }
     }
 
-    /// Tells a linked member again which partitions this node leads, and its facts: a single message may be lost, and
-    /// members without a replica learn of leaders in no other way.
+    /// Tells a linked member again which partitions this node leads, and its metadata: a single message may be lost,
+    /// and members without a replica learn of leaders in no other way.
     pub(crate) fn repeat_to(&mut self, to: NodeId) {
         if !self.peers.is_linked(to) {
             return;

@@ -1,4 +1,4 @@
-//! Requests about the swarm: answered here, or forwarded to a node that can answer them.
+//! Serves the requests that are addressed to a partition, or forwards them to a node that can serve them.
 
 pub(crate) mod admission;
 pub(crate) mod export;
@@ -29,7 +29,8 @@ const MAX_WAITS: usize = 16 * 1024;
 /// The most bytes of values in one answer to [`Request::ReadBatch`].
 const MAX_BATCH_READ_BYTES: usize = 64 * 1024;
 
-/// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
+/// The deadlines of the requests that wait for a key to change. At its deadline, a request gets the response
+/// `Unchanged`.
 #[derive(Debug, Default)]
 pub(super) struct WaitDeadlines {
     // Invariant: both hold the same requests.
@@ -61,7 +62,7 @@ impl WaitDeadlines {
     }
 }
 
-/// Where a partition's request is served.
+/// Where a request to a partition is served: on this node, on another node, or nowhere, so that it is refused.
 enum Route {
     Here,
     There(NodeId),

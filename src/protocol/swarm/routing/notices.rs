@@ -1,4 +1,5 @@
-//! Carries the notices of [`Transactions`](super::transactions::Transactions) between the leaders of partitions.
+//! Sends and receives the *notices* by which the leaders of partitions complete
+//! [`Transactions`](super::transactions::Transactions): decisions, confirmations, and requests for a decision.
 
 use rand::seq::IteratorRandom;
 

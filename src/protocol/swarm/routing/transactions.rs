@@ -1,11 +1,13 @@
-//! Brings transactions over several partitions to an end, whether or not their clients still live.
+//! Completes transactions over several partitions, even if their clients have exited. One partition, the transaction's
+//! *home*, decides whether it commits. The others are its *participants*.
 //!
 //! The leader of a transaction's home tells every participant what the home decided, until all have confirmed it. The
 //! leader of a participant that hears nothing asks the home; if the home has decided nothing by then, it aborts the
-//! transaction. So asking comes late: it would end the transaction of a client that is only slow.
+//! transaction. So a participant waits before it asks, because asking too early would abort the transaction of a client
+//! that is only slow.
 //!
-//! Any message may be lost, arrive twice or reach a node that no longer leads: the partitions' logs decide, and all is
-//! repeated.
+//! Any message may be lost, arrive twice or reach a node that no longer leads: the partitions' logs decide, and every
+//! message is repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,44 +30,52 @@ const MAX_PROPOSED: usize = 4096;
 /// Marks the request ids of own proposals. Requests are numbered from 0.
 const OWN_TAG: u64 = 1 << 63;
 
-/// What this node knows and does about transactions of the partitions that it leads.
+/// The state with which this node completes the transactions of the partitions that it leads. It exchanges decisions
+/// and confirmations between each transaction's *home* partition, which decides, and the other participants.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// Partitions with transactions that are not settled.
+    /// The partitions that have transactions which are undecided, or which not all participants have confirmed.
     open: VecMap<PartitionId, TransactionProgress>,
-    /// Partitions that may have decided something since the last iteration.
+    /// The partitions that may have prepared or decided a transaction since this node last sent notices.
     changed: BTreeSet<PartitionId>,
-    /// Decisions to propose to their participants.
+    /// The decisions about transactions that this node has yet to propose, by the participating partition whose log
+    /// gets them.
     decided: VecMap<PartitionId, Vec<Decision>>,
-    /// Confirmations to propose to their homes.
+    /// The participants' confirmations of commits that this node has yet to propose, by the transaction's home
+    /// partition.
     confirmed: VecMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
-    /// When to propose them; only if there are any.
+    /// When to propose the confirmations in `confirmed`. `None`: there are none.
     settle_at: Option<Timestamp>,
-    /// Participants that have asked their home for a decision, each with the transaction.
+    /// The requests for a decision that this node has yet to propose: each is a transaction, and the participating
+    /// partition that asks about it.
     asked: Vec<(TransactionId, PartitionId)>,
-    /// Own proposals, and what to do with their outcome.
+    /// The log entries that this node has proposed for transactions, by request id, each with what to do when its
+    /// outcome arrives.
     proposed: BTreeMap<u64, Proposed>,
     next_request_id: u64,
 }
 
-/// How far the leader of a partition has come in sending decisions and repeating them. Commits and locks are ordered by
-/// one sequence of versions.
+/// How far the leader of a partition has got in sending and repeating the decisions about transactions. Commits, and
+/// the locks that transactions take on keys, are ordered by one sequence of versions.
 #[derive(Debug)]
 struct TransactionProgress {
-    /// The last commit that the participants were told of.
+    /// The version of the last commit that this leader has sent to the participants.
     told: Version,
-    /// What was not settled at the last repetition, and still is not, has waited for [`REPEAT_INTERVAL`].
+    /// The partition's latest version when the leader last repeated its notices. An unfinished transaction up to this
+    /// version has waited for [`REPEAT_INTERVAL`] by the next repetition.
     waiting_since: Version,
     repeat_at: Timestamp,
 }
 
 #[derive(Debug)]
 enum Proposed {
-    /// Confirm these commits to their homes.
+    /// The proposal applies decisions in a participating partition. Once it is applied, confirm these commits to their
+    /// home partitions.
     Decisions { participant: PartitionId, commits: Vec<TransactionId> },
-    /// Tell the participant.
+    /// The proposal asks the home partition for its decision about a transaction. Once it is applied, send the decision
+    /// to the participant `from`.
     Inquiry { id: TransactionId, from: PartitionId },
-    /// Nothing follows.
+    /// The proposal's outcome needs no further message.
     Settlement,
 }
 

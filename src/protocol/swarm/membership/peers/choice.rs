@@ -1,12 +1,14 @@
-//! The ring proposes a leader, and health decides.
+//! Chooses the leader of a partition. The ring proposes the partition's *owner*, but the quality of links and disks
+//! decides.
 //!
-//! A leader waits for a majority, so a voter is as good as the worst link that it needs for one: its *reach*. A leader
-//! hands over to the owner unless the owner's reach is worse than its own, and to another voter if that one's is much
-//! better: much steadier, or twice as fast and 30 ms sooner. A leader also waits for its own disk. It hands over if its
-//! syncs took over three times as long as those of a majority, plus 60 ms, in five of its last 60 seconds with writes.
+//! A leader waits for a majority, so a voter is judged by its *reach*: the worst link that it would need for a
+//! majority. A leader hands over to the owner unless the owner's reach is worse than its own, and to another voter if
+//! that voter's reach is much better: much steadier, or twice as fast and 30 ms sooner. A leader also waits for its own
+//! disk. It hands over if its syncs took over three times as long as those of a majority, plus 60 ms, in five of its
+//! last 60 seconds with writes.
 //!
-//! **Leaders don't wander.** Voters are only compared with each other, so trouble that all of them have moves nothing.
-//! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back.
+//! **Leadership rarely moves.** Voters are only compared with each other, so trouble that all of them have moves
+//! nothing. Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back.
 
 use super::record::SAMPLES;
 use super::{FAR_MS, FEW_SAMPLES, Peers, SLOW_SECONDS, whole_ms};
@@ -44,7 +46,7 @@ impl Peers {
         }
     }
 
-    /// Why this node should lead rather than another voter.
+    /// Why this node should lead rather than the voter `node`. `None`: there is no reason.
     pub(super) fn handicap(&self, node: NodeId, voters: &[NodeId]) -> Option<LeaderPenalty> {
         let ours = self.reach(self.me, voters);
         let theirs = self.reach(node, voters);

@@ -1,16 +1,18 @@
-//! One first-hand record for each peer: whether it is linked, can be dialled or is about to stop, how far away it is, and
-//! how often its link has stalled or broken. `choice` chooses leaders by these records.
+//! Records what this node itself has observed about each peer: whether the peer is linked, can be dialled or is about
+//! to stop, its round-trip time, and how often its link has stalled or broken. `choice` chooses leaders by these
+//! records.
 //!
 //! **Method.** Nodes that share a partition are *replica peers*. With Raft's heartbeats, one of two replica peers pings
 //! the other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late
-//! answer is a *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers
-//! too. A node's disk is its link with itself.
+//! response is a *stall*, and a link with many recent stalls or breaks is *unsteady*. Each ping also names its sender's
+//! poor links, so a leader knows the links between its followers too. A node reports a slow disk as a poor link with
+//! itself.
 //!
-//! **Cost.** An idle leader and its follower exchange three packets every 400 ms: the heartbeats of all their partitions,
-//! the answers, and TCP's acknowledgement. Pings and repeated hellos travel in these, and the link needs no heartbeat of
-//! its own. Two followers exchange as many for their pings, so that a network partition between them shows within 2 s.
-//! In a small swarm, members that share no partition leave that to SWIM, until they use their link or suspect each
-//! other.
+//! **Cost.** An idle leader and its follower exchange three packets every 400 ms: the heartbeats of all their
+//! partitions, the responses, and TCP's acknowledgement. Pings and repeated hellos travel in these, and the link needs
+//! no heartbeat of its own. Two followers exchange as many for their pings, so that a network partition between them
+//! shows within 2 s. In a small swarm, members that share no partition leave failure detection to SWIM, until they use
+//! their link or suspect each other.
 
 mod choice;
 mod record;
@@ -30,7 +32,8 @@ use roundtable_wire::{LinkQuality, MAX_POOR_LINKS, PeerView, Ping};
 
 /// A delay of this length is a stall. TCP takes at least 200 ms to repeat a lost packet.
 const STALL: Duration = Duration::from_millis(180);
-/// The same for a busy node: well above the queue that bulk may build on a slow link.
+/// The delay that is a stall while the node is busy. It is well above the queueing delay that bulk transfers may cause
+/// on a slow link.
 const BUSY_STALL: Duration = Duration::from_millis(750);
 /// A node is busy for this long after it has replicated more than a slow link carries.
 const BUSY_FOR: Duration = Duration::from_secs(2);
@@ -40,7 +43,8 @@ const NEAR: Duration = Duration::from_millis(10);
 const FEW_SAMPLES: usize = 4;
 /// Up to this round trip, no voter is far.
 const FAR_MS: u16 = 20;
-/// A node tells how long its syncs take in this many seconds, unless that is less than [`FAR_MS`].
+/// A node reports the sync time that its disk has reached in at least this many seconds, unless that time is below
+/// [`FAR_MS`].
 const SLOW_SECONDS: u8 = 3;
 /// Two nodes that lead each other both ping, so each does it only with every fourth heartbeat.
 const MUTUAL_PINGS: Duration = Duration::from_millis(1400);
@@ -49,32 +53,38 @@ const RARE_PINGS: Duration = Duration::from_secs(60);
 /// How long the result of a dial back counts. A peer that can't be dialled asks again sooner.
 const DIAL_COUNTS_FOR: Duration = Duration::from_secs(90);
 
-/// See [`Ping::poor_links`].
+/// A node's links that are unsteady or slow, each with the peer at its other end. See [`Ping::poor_links`].
 type PoorLinks = Vec<(NodeId, LinkQuality)>;
 
-/// The members that this node is linked with, or has lately lost.
+/// What this node has observed about the members that it is linked with, or whose link recently broke.
 #[derive(Debug)]
 pub(crate) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
-    /// The syncs that the choice of leaders compares: none until the swarm's level allows that.
+    /// The recent sync times of this node's disk, which are compared when leaders are chosen. None are recorded until
+    /// the swarm's level allows that comparison.
     syncs: SyncTimes,
-    /// The syncs at any level, for the commit time.
+    /// The recent sync times of this node's disk, recorded at every level of the swarm. They are used to estimate how
+    /// long a commit takes.
     all_syncs: SyncTimes,
-    /// The replica peers, each with the least time between this node's pings while their link is calm.
+    /// The nodes that share a partition with this node, each with the least time between two pings of it while its link
+    /// has no trouble.
     replica_nodes: VecMap<NodeId, Duration>,
-    /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
+    /// The sum of the configuration numbers of this node's Raft groups, which shows when any group's replicas change.
+    /// `settled_beats` counts the heartbeats since the last change.
     configs: u64,
     settled_beats: usize,
-    /// The voters of the groups that this node leads.
+    /// The distinct sets of voters of the Raft groups that this node leads.
     led_voters: BTreeSet<Vec<NodeId>>,
-    /// The next heartbeat pings all replica peers.
+    /// Whether the next heartbeat pings all nodes that share a partition with this node, even if no ping is due.
     pings_soon: bool,
-    /// What this node tells its replica peers. It judges by this too, so that all judge alike.
+    /// This node's unsteady or slow links, as it reports them in its pings. The node also chooses leaders by this list,
+    /// so that all nodes decide from the same data.
     poor_links: PoorLinks,
     /// Whether a link has become unsteady or steady since [`Peers::take_change`].
     has_changed: bool,
-    /// When a slow link would have carried all that this node has replicated.
+    /// When a slow link would finish sending everything that this node has replicated so far. If that is far ahead, the
+    /// node counts as busy, and tolerates later responses to pings.
     drained_at: Timestamp,
     busy_until: Timestamp,
     unsent: Vec<(NodeId, Ping)>,
@@ -86,21 +96,23 @@ struct Peer {
     link: Option<PeerLink>,
 }
 
-/// What ends with a link.
+/// The part of a peer's record that is dropped when the link with that peer closes.
 #[derive(Debug, Default)]
 struct PeerLink {
     round_trips: RoundTrips,
     base_round_trip: BaseRoundTrip,
     pinged_at: Timestamp,
-    /// When the last ping that got an answer was sent. `None` for ever with versions that know no pings.
+    /// When this node sent the last ping that got a response. This stays `None` if the peer runs a version without
+    /// pings.
     answered_ping: Option<Timestamp>,
     /// Whether the peer has announced a stop.
     is_stopping: bool,
-    /// When this node last dialled the peer back, and whether it answered.
+    /// When this node last tested whether the peer can be dialled, and whether the peer responded.
     dialled: Option<(Timestamp, bool)>,
-    /// What the peer has told of its own links.
+    /// The peer's own unsteady or slow links, as its last ping reported them.
     poor_links: PoorLinks,
-    /// What the network was last told: see [`Peers::watch`].
+    /// Whether this node last told the network layer to send heartbeats on the link. `None`: it has not told it yet.
+    /// See [`Peers::watch`].
     is_watched: Option<bool>,
 }
 
@@ -179,7 +191,7 @@ impl Peers {
         Some(links.iter().find(|(node, _)| *node == of).map_or_default(|(_, quality)| *quality))
     }
 
-    /// This node's disk has needed so long for a small write.
+    /// Records how long this node's disk took to sync a small write.
     pub(crate) fn note_sync(&mut self, took: Duration, level: Level, now: Timestamp) {
         self.all_syncs.note(took, now);
         // An older binary would give the lead back to a slow disk.
@@ -221,7 +233,7 @@ impl Peers {
         self.review(now);
     }
 
-    /// These are the replicas of this node now.
+    /// Updates the replica peers from the Raft groups in which this node now has a replica.
     pub(crate) fn set_groups(&mut self, groups: impl Iterator<Item = GroupStatus>) {
         let mut roles: VecMap<NodeId, (bool, bool)> = VecMap::new();
         let before = std::mem::take(&mut self.configs);
@@ -258,12 +270,13 @@ impl Peers {
         self.led_voters.iter().map(|voters| self.commit_time_of(voters)).max().unwrap_or_default()
     }
 
-    /// Writes wait, perhaps because a path has become longer.
+    /// Pings all replica peers with the next heartbeat. Call it when writes wait, because a network path may have
+    /// become longer.
     pub(crate) fn ping_replica_peers_soon(&mut self) {
         self.pings_soon = true;
     }
 
-    /// Until a majority of these voters has a write on disk. Zero if this node reaches none.
+    /// The time until a majority of these voters has a write on disk. It is zero if this node reaches no majority.
     fn commit_time_of(&self, voters: &[NodeId]) -> Duration {
         let own_sync = self.all_syncs.latest();
         let through = |node: &NodeId| {
@@ -276,7 +289,7 @@ impl Peers {
         times.get(voters.len() / 2).copied().unwrap_or_default()
     }
 
-    /// This node has sent or received these messages.
+    /// Records Raft messages that this node has sent or received, to tell whether it is busy.
     pub(crate) fn note_load(&mut self, messages: &[GroupMessage], now: Timestamp) {
         let bytes = messages.iter().map(GroupMessage::payload_bytes).sum();
         self.drained_at = (self.drained_at.max(now) + allowance(bytes)).min(now + BUSY_FOR);

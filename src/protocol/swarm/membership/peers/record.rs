@@ -1,4 +1,5 @@
-//! What a node has seen of one peer: the faults of their link, and its round trips. Also the syncs of its own disk.
+//! Keeps the measurements by which leaders are chosen: the stalls and breaks of the link with a peer, that link's
+//! round-trip times, and the sync times of this node's disk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,10 +31,11 @@ enum Fault {
     Break,
 }
 
-/// The stalls and breaks of the links with one peer.
+/// The recent stalls (late responses to pings) and breaks of the link with one peer. Too many of them make the link
+/// count as *unsteady* for a while.
 #[derive(Debug, Default)]
 pub(super) struct FaultHistory {
-    /// Each with its end, the oldest first.
+    /// The faults, each with the time at which it ended, the oldest first.
     faults: VecDeque<(Timestamp, Fault)>,
     probation: Duration,
     unsteady_until: Timestamp,
@@ -97,7 +99,8 @@ impl FaultHistory {
     }
 }
 
-/// The latest round trips of a link. Load lengthens some of them, and distance all.
+/// The latest round-trip times of a link. Load lengthens only some of them, while distance lengthens all, so the
+/// shortest one measures the distance.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips(VecDeque<Duration>);
 
@@ -128,9 +131,11 @@ impl RoundTrips {
     }
 }
 
-/// The round trip of a link without its queues. Unlike [`RoundTrips`], it follows a path that gets longer under load.
+/// An estimate of a link's round-trip time without queueing delay. Unlike the shortest of [`RoundTrips`], it follows a
+/// network path that gets longer while the link is under load.
 ///
-/// Queues swing, and distance doesn't. So a busy link counts as longer only when three round trips agree within an eighth.
+/// Queueing delay varies, and distance doesn't. So the estimate for a busy link rises only when three round trips agree
+/// within an eighth.
 #[derive(Debug, Default)]
 pub(super) struct BaseRoundTrip {
     base: Duration,
@@ -153,7 +158,8 @@ impl BaseRoundTrip {
     }
 }
 
-/// The longest sync in each of the last seconds with syncs, the oldest first. So a few long syncs count like many short ones.
+/// The longest sync of this node's disk in each of the last seconds in which it synced, the oldest first. Counting
+/// seconds instead of syncs gives a few long syncs the same weight as many short ones.
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes(VecDeque<(Timestamp, Duration)>);
 
@@ -174,12 +180,13 @@ impl SyncTimes {
         self.forget(self.0.partition_point(|(began, _)| now.since(*began) >= MAX_PROBATION));
     }
 
-    /// Begins anew. Disks can only be compared over the same time.
+    /// Forgets the earlier syncs, because disks can only be compared over the same period.
     pub(super) fn restart(&mut self) {
         self.forget(self.0.len());
     }
 
-    /// The last second stays: without it, a slow disk would pass for a fast one.
+    /// Drops this many of the `oldest` seconds, but never the last one: without it, a slow disk would pass for a fast
+    /// one.
     fn forget(&mut self, oldest: usize) {
         self.0.drain(..oldest.min(self.0.len().saturating_sub(1)));
     }
