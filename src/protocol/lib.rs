@@ -74,6 +74,7 @@ pub struct ProtocolConfig {
     pub name: String,
     /// The node's own name, which is shown to people.
     pub node_name: Option<roundtable_wire::NodeName>,
+    /// The node's labels, such as `role=web`, which it announces to the other members.
     pub labels: Labels,
     /// Which swarms the node may join.
     pub seeds: Seeds,
@@ -100,6 +101,7 @@ pub struct ProtocolConfig {
     pub replace_after: Option<Duration>,
     /// Whether the times to live of keys pause while their partition is not running.
     pub ignores_time_off: bool,
+    /// How the replicas divide long computations, so that they don't delay requests.
     pub slice_config: roundtable_replication::SliceConfig,
     /// The multiaddresses at which this node listens.
     pub addresses: Vec<String>,
@@ -125,17 +127,25 @@ pub struct ProtocolConfig {
 /// The state that a node reads from its disk after a restart, in order to return to its swarm.
 #[derive(Debug)]
 pub struct Resume {
+    /// The swarm that the node was a member of.
     pub swarm: SwarmId,
     /// The number of partitions that the swarm was created with.
     pub partitions: PartitionCount,
+    /// How far the swarm had got in doubling its partitions.
     pub growth: Growth,
+    /// The operators' decisions about the number of replicas and about removed nodes.
     pub policy: PlacementPolicy,
+    /// The swarm's level: the version of the protocol and formats that it uses.
     pub level: Level,
     /// The node's new incarnation in gossip, which is higher than every incarnation from before the restart.
     pub incarnation: u64,
+    /// The other members with data that the node knew, and now dials again.
     pub members: Vec<RememberedMember>,
+    /// The machine and zone of each remembered member, including this node.
     pub hosts: Hosts,
+    /// The members' names, the replaced members, and whether this node was still joining.
     pub notes: MemberNotes,
+    /// The logs, snapshots and votes of the node's replicas.
     pub stored: Stored,
     /// Problems found on the disk, as text.
     pub findings: Vec<String>,
@@ -156,17 +166,41 @@ pub enum HeldData {
 #[derive(Debug)]
 pub enum Output {
     /// Send a message over the link to a peer; it may be lost.
-    Send { to: NodeId, message: Message },
+    Send {
+        /// The peer to send the message to.
+        to: NodeId,
+        /// The message to send.
+        message: Message,
+    },
     /// Persist that the node is in this swarm, before persisting anything else about the swarm.
-    Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
+    Begin {
+        /// The swarm that the node has created or joined.
+        swarm: SwarmId,
+        /// The number of partitions that the swarm was created with.
+        partitions: PartitionCount,
+        /// The swarm's protocol level, as far as the node knows it yet.
+        level: Level,
+    },
     /// Persist the swarm's level; report with [`Protocol::level_saved`]. If the disk is full, this output comes again.
     SaveLevel(Level),
     /// From now on, link only with members that support at least this protocol level.
     Require(Level),
     /// Persist that the node is no longer in the swarm. If the node has `left`, delete its identity as well.
-    Abandon { left: bool, holds: HeldData },
+    Abandon {
+        /// Whether the node has left permanently, rather than searching for another swarm.
+        left: bool,
+        /// What would be lost if the node's data of the swarm were deleted.
+        holds: HeldData,
+    },
     /// Persist these members, so that the node can look for them after a restart.
-    Remember { members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes },
+    Remember {
+        /// The other members with data.
+        members: Vec<RememberedMember>,
+        /// The machine and zone of each member with data, and of this node.
+        hosts: Hosts,
+        /// The members' names, the replaced members, and whether this node is still joining.
+        notes: MemberNotes,
+    },
     /// Save this copy of a partition, which a recovery has replaced. It must be saved before any later
     /// [`Output::Persist`].
     SetAside(Box<roundtable_state_machine::LocalCopy>),
@@ -177,51 +211,128 @@ pub enum Output {
     /// policy too.
     SavePolicy(PlacementPolicy),
     /// Persist these writes; report with [`Protocol::persisted`].
-    Persist { batch: u64, writes: Vec<roundtable_replication::Write> },
+    Persist {
+        /// The number of this batch of writes, by which the caller reports it as persisted.
+        batch: u64,
+        /// The changes to the replicas' stored state, in order.
+        writes: Vec<roundtable_replication::Write>,
+    },
     /// Write this large snapshot without delaying the writes of [`Output::Persist`]; report with [`Protocol::saved`].
     Save(roundtable_replication::LargeSnapshot),
     /// The snapshot of the [`Output::Save`] with this id is no longer needed.
     Discard(u64),
     /// Send the response to a request.
-    Respond { request_id: u64, response: Response },
+    Respond {
+        /// The id with which the request was passed to [`Protocol::request`].
+        request_id: u64,
+        /// The response to send to the caller.
+        response: Response,
+    },
     /// Forward a request to another member, and respond with that member's response. If the member is spare, and so has
     /// no link, dial it first.
-    Forward { request_id: u64, to: NodeId, request: Box<Request> },
+    Forward {
+        /// The id with which the request was passed to [`Protocol::request`].
+        request_id: u64,
+        /// The member to forward the request to.
+        to: NodeId,
+        /// The request to forward.
+        request: Box<Request>,
+    },
     /// Ask a linked member for its status, and report with [`JoinedMember::note_disk_of`] whether it has a data directory.
-    AskForDisk { node: NodeId },
+    AskForDisk {
+        /// The member to ask.
+        node: NodeId,
+    },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Protocol::note_origin`].
-    AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
+    AskForOrigin {
+        /// The node to ask.
+        node: NodeId,
+        /// The swarm of the node that is asked.
+        theirs: SwarmId,
+        /// This node's swarm.
+        ours: SwarmId,
+    },
     /// Ask a linked node whether its swarm is a successor of one of the `wanted` swarms, by a restore or because that
     /// swarm dissolved into it; report with [`Protocol::note_descent`].
-    AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
+    AskForDescent {
+        /// The node to ask.
+        node: NodeId,
+        /// The swarm of the node that is asked.
+        swarm: SwarmId,
+        /// The swarms that this node's tickets name.
+        wanted: BTreeSet<SwarmId>,
+    },
     /// With `Some`, persist that this node has given way to a twin (a second process with the same node id), and link
     /// with no member. With `None`, persist that the node serves again.
     SaveTwin(Option<roundtable_wire::SwarmConflict>),
     /// This node and a linked node are now in the same swarm, so they may merge their access lists and their lists of
     /// the swarm's ancestors.
-    ShareAccess { node: NodeId },
+    ShareAccess {
+        /// The linked node that is in the same swarm.
+        node: NodeId,
+    },
     /// Keep a link to this member.
-    Keep { node: NodeId, addresses: Vec<String> },
+    Keep {
+        /// The member to stay linked with.
+        node: NodeId,
+        /// The multiaddresses at which to dial the member.
+        addresses: Vec<String>,
+    },
     /// Keep no permanent link to this member, but dial it when a request needs it.
-    Spare { node: NodeId, addresses: Vec<String> },
+    Spare {
+        /// The member that needs no permanent link.
+        node: NodeId,
+        /// The multiaddresses at which to dial the member.
+        addresses: Vec<String>,
+    },
     /// Link for a while with a member to which this node keeps no permanent link. If a link exists already, it counts
     /// as just used.
-    Dial { node: NodeId },
+    Dial {
+        /// The member to dial.
+        node: NodeId,
+    },
     /// Send a message to a peer, unless a request has recently used the link with that peer.
-    SendIfUnused { to: NodeId, message: Message },
+    SendIfUnused {
+        /// The peer to send the message to.
+        to: NodeId,
+        /// The message to send.
+        message: Message,
+    },
     /// Close the link with a peer, unless a request has recently used it.
-    CloseIfUnused { node: NodeId },
+    CloseIfUnused {
+        /// The peer whose link may be closed.
+        node: NodeId,
+    },
     /// Set whether the link with a peer is *watched*: a watched link is closed soon after the peer falls silent, even
     /// while no request uses it. A new link is watched.
-    Watch { node: NodeId, is_watched: bool },
+    Watch {
+        /// The peer at the other end of the link.
+        node: NodeId,
+        /// Whether to close the link soon after the peer falls silent.
+        is_watched: bool,
+    },
     /// Stop dialling this node, and keep no link to it.
-    Forget { node: NodeId },
+    Forget {
+        /// The node to stop dialling.
+        node: NodeId,
+    },
     /// Report an event to the application that runs the node.
     Event(NodeEvent),
     /// Seal all partitions of this swarm, so that they accept no writes. The `purpose` is either to dissolve the swarm
     /// into another one or, unless it has dissolved already, to remove the seals of an unfinished attempt. Report with
     /// [`Protocol::attempt_ended`].
-    Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
+    Seal {
+        /// This node's swarm, whose partitions are sealed.
+        from: SwarmId,
+        /// The number of partitions of the swarm that is sealed.
+        partitions: u32,
+        /// The swarm that the sealed swarm is, or was, to dissolve into.
+        into: SwarmId,
+        /// A random number that tells the seals of this attempt from those of other attempts.
+        attempt: u128,
+        /// Whether to dissolve the swarm, or only to remove old seals.
+        purpose: SealPurpose,
+    },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
     Left,
 }

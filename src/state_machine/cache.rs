@@ -43,6 +43,7 @@ impl KeyFilter {
         1 << (key.0 % 64)
     }
 
+    /// Whether the key may be in the filter. `false` means that it certainly is not.
     pub fn may_have(self, key: KeyFingerprint) -> bool {
         self.0 & Self::bit(key) != 0
     }
@@ -110,6 +111,7 @@ impl CacheRenewal {
     /// How long a request stays at the node at most.
     pub const INTERVAL: std::time::Duration = std::time::Duration::from_millis(25);
 
+    /// The bytes of memory that the renewal's lists of partitions and evicted keys take.
     pub fn held_bytes(&self) -> usize {
         size_of_val(self.partitions.as_slice()) + size_of_val(self.evicted.as_slice())
     }

@@ -289,6 +289,9 @@ impl StateMachine {
     }
 
     /// Reads the whole state: see `invariant`.
+    ///
+    /// # Errors
+    /// If an invariant doesn't hold. The error names the first one that is violated.
     pub fn check_invariants(&self) -> Checked {
         let is_empty = self.keys.len() == 0 && self.locks.is_empty() && self.datasets.is_empty();
         ensure!(self.sealed.is_none() || (is_empty && self.fences.is_empty()));
@@ -770,6 +773,7 @@ impl StateMachine {
         self.locks.granted_after(name, token)
     }
 
+    /// Whether the lock with this name has a holder.
     pub fn is_held(&self, lock: &[u8]) -> bool {
         self.locks.changed(lock).is_some()
     }

@@ -570,6 +570,7 @@ pub enum Want {
 }
 
 impl Want {
+    /// The kind of collection that the client waits for.
     pub fn kind(self) -> logged::Kind {
         match self {
             Self::Element(kind) => kind,

@@ -19,6 +19,7 @@ pub struct TextDecoder<R> {
 }
 
 impl<R: Read> TextDecoder<R> {
+    /// A reader that decodes `source` from `encoding` into UTF-8. It gives a byte order mark no special treatment.
     pub fn new(source: R, encoding: &'static encoding_rs::Encoding) -> Self {
         let state = encoding.new_decoder_without_bom_handling();
         Self { source, has_ended: false, state, decoded: Cursor::default(), waiting: Vec::new(), line: 1 }

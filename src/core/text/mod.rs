@@ -60,6 +60,9 @@ impl<'a> Reader<'a> {
     }
 
     /// As [`Reader::new`], for a text that is in the `named` form of UTF-16 unless it has a byte order mark.
+    ///
+    /// # Errors
+    /// If the source fails, or is a kind of file that is not text.
     pub fn with_encoding(source: impl Read + Send + 'a, named: Option<Encoding>) -> io::Result<Self> {
         let mut source: Box<dyn Read + Send + 'a> = Box::new(source);
         let mut head = first_bytes(&mut source)?;
@@ -86,6 +89,7 @@ impl<'a> Reader<'a> {
         Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded), encoding, is_packed })
     }
 
+    /// The encoding of the source: that of its byte order mark, or else the named form of UTF-16, or else the default.
     pub fn encoding(&self) -> Encoding {
         self.encoding
     }

@@ -492,10 +492,12 @@ impl JoinedMember {
         self.members.check_invariants()
     }
 
+    /// The admission control for clients' writes to the partitions that this node leads.
     pub fn admission_mut(&mut self) -> &mut WriteAdmission {
         &mut self.admission
     }
 
+    /// The id of the swarm that this node has joined.
     pub fn id(&self) -> SwarmId {
         self.id
     }
@@ -526,6 +528,7 @@ impl JoinedMember {
         self.layout.number_of(id)
     }
 
+    /// The number of partitions, after the last doubling that all of them have completed.
     pub fn partitions(&self) -> u32 {
         self.layout.division().count().get()
     }

@@ -13,7 +13,9 @@ pub(super) const MAX_FLAT_BYTES: usize = 4096;
 /// What blocked clients need to know of a key.
 #[derive(Debug, Clone, Copy)]
 pub struct Outline {
+    /// The kind of collection that the key holds.
     pub kind: Kind,
+    /// The number of elements in the collection.
     pub length: usize,
     /// The id of a stream's last element.
     pub last_id: Option<u128>,

@@ -284,6 +284,7 @@ impl Part {
         self.whole_keys().map(|key| key.name.as_slice())
     }
 
+    /// The keys of all changes and conditions, each with its database. A key may occur more than once.
     pub fn whole_keys(&self) -> impl Iterator<Item = &Key> {
         self.changes.iter().map(|(key, _)| key).chain(self.conditions.iter().map(|(key, _)| key))
     }

@@ -26,6 +26,9 @@ const MAX_STEPS: usize = 2 * MAX_REPLICAS;
 
 impl ConfigStep {
     /// Decodes the steps of a change; none, if it only leaves a joint configuration.
+    ///
+    /// # Errors
+    /// If `context` is not a valid encoding of steps, or has more steps than a change can have.
     pub fn decode_all(context: &[u8]) -> Result<Vec<Self>, DecodeError> {
         #[derive(Deserialize)]
         struct Steps(#[serde(deserialize_with = "codec::at_most::<_, _, MAX_STEPS>")] Vec<ConfigStep>);

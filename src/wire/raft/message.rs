@@ -35,6 +35,7 @@ pub const MAX_FRAME_MESSAGES: usize = FRAME_BYTES / MIN_WEIGHT + 1;
 pub const MAX_MESSAGE_ENTRIES: usize = 128 * 1024;
 
 impl GroupMessage {
+    /// A message from one replica of a partition to another.
     pub fn new(partition: PartitionId, from: ReplicaId, to: ReplicaId, body: Body) -> Self {
         Self { partition, from, to, body }
     }

@@ -42,10 +42,16 @@ pub enum StoredBlocks {
     /// The node's last attempt to read the directory of blocks failed.
     Unreadable,
     /// The node stores `count` blocks. `stranded` counts those that it cannot hand over to another member.
-    Counted { count: usize, stranded: StrandedBlocks },
+    Counted {
+        /// The number of dataset blocks on this node.
+        count: usize,
+        /// The blocks that this node cannot hand over to another member.
+        stranded: StrandedBlocks,
+    },
 }
 
 impl StoredBlocks {
+    /// The state of a node that is known to store no dataset blocks.
     pub const NONE: Self =
         Self::Counted { count: 0, stranded: StrandedBlocks { all: 0, unreadable: 0, unlisted: 0 } };
 }
@@ -53,6 +59,7 @@ impl StoredBlocks {
 /// Counts of a node's dataset blocks that no other member has or can get.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StrandedBlocks {
+    /// The number of this node's blocks that no other member has or can get, including the unreadable ones.
     pub all: usize,
     /// How many of the stranded blocks this node can't read. The rest are stranded because the other members refuse
     /// them.
@@ -156,6 +163,7 @@ impl JoinedMember {
         self.place(now);
     }
 
+    /// The state of this node's leave. `None`: the node is not leaving.
     pub fn leaving_mut(&mut self) -> Option<&mut Leaving> {
         self.leaving.as_mut()
     }
@@ -171,6 +179,7 @@ impl JoinedMember {
         Some(if may_stay { Handover::Complete } else { Handover::Partial })
     }
 
+    /// Records how many dataset blocks this node stores. A leaving node waits until they are handed over.
     pub fn note_blocks(&mut self, blocks: StoredBlocks) {
         self.blocks = blocks;
     }

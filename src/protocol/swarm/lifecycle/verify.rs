@@ -228,6 +228,7 @@ impl crate::swarm::JoinedMember {
         self.verifier.begin_round(&self.driver, now);
     }
 
+    /// The results so far of comparing this node's replicas with those on other nodes.
     pub fn verification(&self) -> Verification {
         self.verifier.report(|partition| self.layout.number_of(partition))
     }

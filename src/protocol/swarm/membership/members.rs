@@ -117,6 +117,7 @@ impl KnownMembers {
         self.policy = policy;
     }
 
+    /// The operators' decisions about the number of replicas and about removed nodes.
     pub fn policy(&self) -> &PlacementPolicy {
         &self.policy
     }
@@ -309,6 +310,7 @@ impl JoinedMember {
         self.members.past.add(PastMember { member, name: self.hosts.names().get(&node).cloned(), died_ms })
     }
 
+    /// The members of the swarm that this node knows, including the absent ones that may return.
     pub fn members(&self) -> &KnownMembers {
         &self.members
     }

@@ -23,6 +23,7 @@ use roundtable_ring::{Growth, MAX_PARTITIONS};
 use roundtable_wire::Refusal;
 
 impl JoinedMember {
+    /// How far the swarm has got in doubling its partitions, as this node announces it.
     pub fn growth(&self) -> Growth {
         self.metadata.own().growth
     }

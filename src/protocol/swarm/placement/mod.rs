@@ -55,8 +55,11 @@ const RING_PAUSE: Duration = Duration::from_millis(2);
 /// A member that this node saves on its disk, in order to dial it after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RememberedMember {
+    /// The member's node id.
     pub node: NodeId,
+    /// The member's share of the data, relative to the other members.
     pub weight: u32,
+    /// The multiaddresses that the member last announced.
     pub addresses: Vec<String>,
 }
 

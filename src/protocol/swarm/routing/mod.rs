@@ -394,6 +394,7 @@ impl JoinedMember {
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 
+    /// This node's view of the swarm, by which clients route requests: the members, and the leader of each partition.
     pub fn view(&self, now: Timestamp) -> SwarmView {
         let on_ring = |node: NodeId| self.placement.ring().members().contains(&node);
         let known = self.members.all().filter(|member| self.members.is_listed(member.node, &self.peers)).map(
