@@ -1,6 +1,10 @@
 #!/usr/bin/env bash
 # Installs the package of .ci/dist on oak, a virtual machine with a real Debian, and types the commands of README and the
 # manual there. Two more nodes, elm and ash, run in network namespaces. The machine reboots, and loses power under load.
+# After `service install`, and with the package's unit, the node must be back after a reboot at which nobody logs in,
+# and its status and `journalctl -p warning` must report a crashed member and a lost quorum. After `service remove`, the
+# unit is gone, also after a reboot, and the data stays. Upgrading the package restarts the node. Purging it stops the
+# node and leaves its data.
 # Needs root, a C compiler, and Debian's e2fsprogs, iproute2, mmdebstrap, openssh-client and qemu-system-x86.
 #
 #   tests/machine.sh        ROUNDTABLE_BIN=... packs that program instead of building one

@@ -1,11 +1,13 @@
-//! The command line of Roundtable: text -> clap's arguments -> one command -> exit code.
+//! The `roundtable` command line. It parses the arguments with clap, runs one command, prints the result and returns an
+//! exit code.
 //!
-//! Each command is a file with its arguments, help, implementation and tests; `args` lists them. Commands share the
-//! other folders: `connect` reaches the swarm, `options` and `local` read their input, `systemd` keeps their services, `supervisor` runs their
-//! children, and `output` writes answers. Only `os` asks which system it is on.
+//! Start reading at [`run`], and then at `args`, which lists the commands. Each command is a file or folder in
+//! `commands`, with its arguments, help, implementation and tests. The commands share the other folders: `connect`
+//! reaches the swarm, `options` and `local` read their input, `systemd` manages their services, `supervisor` runs their
+//! child processes, and `output` prints their results. Only `os` depends on the operating system.
 //!
-//! This crate uses all the others. **Don't depend on it:** the crate `roundtable` installs the program, and has these
-//! functions as `roundtable::cli`.
+//! This crate is built on `roundtable-client`, `roundtable-node` and `roundtable-ports`. **Don't depend on it:** the
+//! crate `roundtable` installs the program, and has these functions as `roundtable::cli`.
 
 #![forbid(unsafe_code)]
 

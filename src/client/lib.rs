@@ -1,4 +1,5 @@
-//! The client of Roundtable, a peer-to-peer key-value store and lock service.
+//! The client of Roundtable, a peer-to-peer key-value store and lock service. It connects to a swarm, sends each
+//! request to the node that has its key, and retries when a node fails.
 //!
 //! Depend on this crate if your application only connects to a swarm. It builds no node, Raft, ports or command line.
 //! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
@@ -11,8 +12,11 @@
 //! # }
 //! ```
 //!
-//! This crate uses `roundtable-core` and `roundtable-net`. What its documentation shows is as stable as the crate
-//! `roundtable`. What it hides is for the other crates of Roundtable, and may change.
+//! Start reading at [`Connection`], which reaches a swarm, and at [`Client`], which has the operations. In the source,
+//! `routing` shows how a request finds its node. Most other folders are one feature each, such as `kv` and `locks`.
+//!
+//! What this crate's documentation shows is as stable as the crate `roundtable`. What it hides is for the other crates
+//! of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
 

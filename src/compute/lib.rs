@@ -1,4 +1,9 @@
-//! Batch computing: datasets, sorts, and programs over them. Keys and locks need none of it.
+//! The algorithms of batch jobs: sorting, and running programs over datasets that are larger than memory. This crate
+//! has only the computation. The client and the node move the data and schedule the tasks. Keys and locks need none of
+//! it.
+//!
+//! Start reading at `programs`, which maps and reduces records. `sort` sorts them, and `table` reads lines and tables
+//! as users have them.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
 

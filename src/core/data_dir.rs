@@ -1,6 +1,7 @@
 //! What callers learn about a node's data directory: why it can't be used, and how much of it has been read.
 //!
-//! The crate `storage` reads and writes the directory. These types are here because the errors of a client include them.
+//! The crate `roundtable-storage` reads and writes the directory. These types are here because the errors of a client
+//! include them.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Checks of the invariants that are written at the fields of `replication`, `state_machine` and `storage`.
+//! Checks of the invariants that are written at the fields in the crates of replication, the state machine, the
+//! protocol and storage.
 //!
 //! A type's `check_invariants` reads all of it. Debug builds panic if that fails, and the simulator reports the seed.
 //! An invariant must hold for any input, also a forged one: only a bug in Roundtable can break it.

@@ -1,7 +1,8 @@
 //! The basic types that all parts of Roundtable share: ids, time, the codec, levels and secrets. It also wraps what
 //! differs between operating systems (`os`), decodes users' text files (`text`), and defines the format of datasets.
 //!
-//! Nothing here decides how a swarm behaves, so look things up as you meet them. `id` has the most common types.
+//! Nothing here decides how a swarm behaves, so you can look things up as you meet them. Start reading at `id`, which
+//! has the most common types.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
 

@@ -40,7 +40,7 @@ impl Eq for Identity {}
 impl foca::Identity for Identity {
     type Addr = NodeId;
 
-    /// The next identity of a member that was declared dead. A member that left has none.
+    /// The identity that a member takes after it was wrongly declared dead. A member that has left takes none.
     fn renew(&self) -> Option<Self> {
         (!self.left).then(|| Self { incarnation: self.incarnation.saturating_add(1), ..self.clone() })
     }
@@ -65,7 +65,7 @@ impl Identity {
         Self { node, incarnation, addresses: Vec::new(), weight: 0, draining: false, left: false }
     }
 
-    /// Whether all fields besides node and incarnation are equal.
+    /// Whether all fields other than the node and the incarnation are equal.
     pub(super) fn has_same_data(&self, other: &Self) -> bool {
         let said = |identity: &Self| (identity.weight, identity.draining, identity.left);
         self.addresses == other.addresses && said(self) == said(other)
@@ -76,7 +76,7 @@ impl Identity {
     }
 }
 
-/// Drops the addresses beyond the limits.
+/// Drops the addresses that are too long or too many.
 pub(super) fn bounded(mut addresses: Vec<String>) -> Vec<String> {
     addresses.retain(|address| address.len() <= MAX_ADDRESS_BYTES);
     addresses.truncate(MAX_ADDRESSES);
@@ -235,7 +235,7 @@ impl Packet {
         Ok(bytes)
     }
 
-    /// All members in the packet, including the sender.
+    /// The identities of all members that the packet mentions, including its sender.
     pub(super) fn named(&self) -> Vec<Identity> {
         std::iter::once(&self.header.src).chain(self.updates.iter().map(foca::Member::id)).cloned().collect()
     }

@@ -103,8 +103,8 @@ fn run_while_true(limit: usize, steps: Vec<Boxed<'_, bool>>) -> Boxed<'_, bool> 
     boxed(stream::iter(steps).buffer_unordered(limit).all(std::future::ready))
 }
 
-/// Lets other tasks run between the parts of a long computation. Awaiting this node's own core is not enough: while
-/// two tasks wake each other, tokio rarely polls the sockets.
+/// Lets other tasks run between the parts of a long computation. Awaiting a response of this node's own protocol task
+/// is not enough: while two tasks wake each other, tokio rarely polls the sockets.
 #[derive(Debug, Default)]
 pub struct Yielder(usize);
 

@@ -146,7 +146,9 @@ impl Interfaces {
         outward.peek().is_some() && outward.all(|interface| interface.ip.is_ipv6())
     }
 
-    /// Sorts addresses of this machine, the best first. `used`: links with other machines go through these.
+    /// Sorts addresses of this machine, the best first. `used` has the addresses through which links with other
+    /// machines go. If an address moves from another interface to a bridge, it ranks lower, but the node keeps using
+    /// it.
     pub(crate) fn rank(&self, addresses: &mut [Multiaddr], used: &BTreeSet<IpAddr>) {
         addresses.sort_by_key(|address| {
             let ip = ip_of(address);

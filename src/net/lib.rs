@@ -1,6 +1,9 @@
-//! The network: transports bytes between processes with the same swarm name and secret. Only this crate uses libp2p. It
-//! doesn't interpret the bytes, or decide who is a member. Only [`rendezvous`] has a rule about swarms: which node of a
-//! machine may create one.
+//! The network of Roundtable. It finds other processes with the same swarm name and secret, keeps encrypted *links*
+//! with them, and transports requests and messages over those links. Only this crate uses libp2p. It doesn't interpret
+//! the bytes, or decide who is a member. Only [`rendezvous`] has a rule about swarms: which node of a machine may
+//! create one.
+//!
+//! Start reading at [`Net`], which dials and sends, and at [`Inbound`], which receives. `discovery` finds the nodes.
 //!
 //! **Guarantees.** A process has at most one link with a node. For each node, calls of [`Inbound::link_up`] and
 //! [`Inbound::link_down`] alternate strictly, and requests and messages arrive only in between. The messages of a link
@@ -12,8 +15,8 @@
 //! **Method.** One task owns libp2p's `Swarm`, and only dials, listens and reports. Each connection has two substreams
 //! with their own tasks (`link`), so no data passes through that first task. A connection is accepted in three steps:
 //! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`auth`), and one link per node
-//! (`link::registry`). Which node to dial and when is a pure function of time (`discovery::book`): libp2p doesn't
-//! reconnect by itself.
+//! (`link::registry`). Which node to dial and when is a pure function of time (`discovery::address_book`): libp2p
+//! doesn't reconnect by itself.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable` or `roundtable-client`.
 

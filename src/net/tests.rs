@@ -624,7 +624,7 @@ async fn a_new_connection_of_a_client_replaces_its_silent_link() {
     node.heartbeat = Heartbeat { interval: Duration::from_millis(50), limit: Duration::from_millis(900) };
     (client.role, client.heartbeat) = (Role::Client, Heartbeat { interval: SOON, limit: SOON });
     let (mut node, client) = (start(node).await, start(client).await);
-    // A client's own book dials nothing while it has a link.
+    // A client's own address book dials nothing while it has a link.
     *lock(&client.net.shared.book) = AddressBook::new(client.id(), 0);
     let address = node.address();
     client.net.dial(&address).unwrap();

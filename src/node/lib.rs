@@ -1,10 +1,15 @@
-//! A node of Roundtable, a peer-to-peer key-value store and lock service.
+//! A node of Roundtable, a peer-to-peer key-value store and lock service. A node stores a share of a swarm's data and
+//! serves requests. This crate connects the node's logic (`roundtable-protocol`) to the network (`roundtable-net`), the
+//! disk (`roundtable-storage`) and the clock.
 //!
 //! Depend on this crate if your application embeds a [`Node`]. It builds no command line, and no Redis or HTTP port.
 //! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
 //!
-//! This crate uses `roundtable-client`, `roundtable-net` and `roundtable-protocol`. What its documentation shows is as
-//! stable as the crate `roundtable`. What it hides is for the other crates of Roundtable, and may change.
+//! Start reading at [`NodeBuilder`] and [`Node`]. In the source, `start` starts a node, `runtime` is its main task, and
+//! `services` has the work that needs no consensus, such as storing datasets and running jobs.
+//!
+//! What this crate's documentation shows is as stable as the crate `roundtable`. What it hides is for the other crates
+//! of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
 

@@ -17,7 +17,7 @@ pub const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a disk may finish none of its writes. Far longer than a sync on a busy disk, and short enough for other
 /// nodes to take over within a client's deadline.
 const HANG_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The most batches that may wait for a stalled disk: votes and the like. Beyond it, the node takes no inputs.
+/// The most batches of writes, such as votes, that may wait for a stalled disk. Beyond it, the node takes no inputs.
 const MAX_UNWRITTEN: u64 = 16 * 1024;
 
 /// Detects a disk that has stalled: one that has accepted no writes, or finished none, for too long.
@@ -71,18 +71,18 @@ impl StallDetector {
         (self.busy_since.is_some() && !self.stalled).then_some(STALL_TIMEOUT)
     }
 
-    /// The disk was given this batch.
+    /// Notes that the disk was given the batch with this number.
     pub fn note_given(&mut self, batch: u64) {
         self.given = batch;
     }
 
-    /// The disk has written everything up to this batch.
+    /// Notes that the disk has written all batches up to this number.
     pub fn note_written(&mut self, batch: u64) {
         self.written = self.written.max(batch);
         self.silent = None;
     }
 
-    /// The node has entered another swarm, whose batches are counted from the beginning.
+    /// Restarts the numbering of batches, because the node has entered another swarm.
     pub fn begin(&mut self) {
         self.given = 0;
         self.written = 0;

@@ -59,9 +59,11 @@ use swarm::{LastCopies, LeaveProgress};
 /// the highest version that any partition has issued. At the same interval, the node checks for old seals, and whether
 /// all other members have left.
 pub const HELLO_INTERVAL: Duration = Duration::from_secs(5);
-/// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
+/// In a large swarm, a member passes on the highest version that any partition has issued at once, if that version has
+/// risen by more than this.
 const LEAP: u64 = 1 << 20;
-/// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
+/// The least time for which a node searches for a new swarm after its first one is gone, because other nodes know a
+/// swarm or are searching too.
 const SECOND_WINDOW: Duration = Duration::from_secs(5);
 /// The most time for the handover after a client's request to stop. One of two voters needs about ten syncs in a row to
 /// give up its vote, and a disk that doesn't count as hanging may take seconds for each.
@@ -459,7 +461,8 @@ impl Protocol {
         self.serve(swarm, now);
     }
 
-    /// Whether the node may create the swarm: not while another node on this machine does. Holds until it is in one.
+    /// Sets whether the node may create the swarm, which it may not while another node on this machine does. The
+    /// setting holds until the node is in a swarm.
     pub fn set_may_create(&mut self, may_create: bool) {
         if let Stage::Searching(search) = &mut self.stage
             && self.config.creation == Creation::WhenAllowed
@@ -476,7 +479,7 @@ impl Protocol {
         self.namesake = directory;
     }
 
-    /// A node has answered at an address that the user gave.
+    /// Notes that a node has responded at an address that the user gave, so this node may join its swarm.
     pub fn reached(&mut self, node: NodeId) {
         self.config.seeds.add_node(node);
         if let Stage::Searching(search) = &mut self.stage {
@@ -497,7 +500,8 @@ impl Protocol {
         }
     }
 
-    /// The machine of a node has refused a connection. The other members hear of it, if it is evidence of a crash.
+    /// Notes that the machine of `node` has refused a connection. If that is evidence of a crash, the other members are
+    /// told.
     pub fn port_closed(&mut self, node: NodeId, now: Timestamp) {
         let Stage::Serving(ours) = &mut self.stage else { return };
         if ours.port_closed(self.me, node, now) {
@@ -508,14 +512,15 @@ impl Protocol {
         }
     }
 
-    /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
+    /// Notes that `node` has accepted this node's connection. A link follows, or a call of
+    /// [`not_linked`](Self::not_linked).
     pub fn answered(&mut self, node: NodeId, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage {
             search.answered(node, now);
         }
     }
 
-    /// The connection to a node did not become a link.
+    /// Notes that the connection to `node` did not become a link.
     pub fn not_linked(&mut self, node: NodeId, now: Timestamp) {
         match &mut self.stage {
             Stage::Searching(search) => search.not_linked(node),
@@ -524,7 +529,8 @@ impl Protocol {
         }
     }
 
-    /// A node answered, but didn't let this node in; `report` says so. `is_proven`: it has the swarm's name and secret.
+    /// Notes that a node responded, but didn't let this node in. `report` is the event for the user. `is_proven`: the
+    /// other node has proved that it has the swarm's name and secret.
     pub fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp, report: NodeEvent) {
         if let Stage::Searching(search) = &mut self.stage
             && search.found_busy(node, is_proven, now)
@@ -533,7 +539,7 @@ impl Protocol {
         }
     }
 
-    /// A link to another node is up.
+    /// Handles a new link to another node, and sends that node a hello.
     pub fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
@@ -546,7 +552,7 @@ impl Protocol {
         self.outputs.push_back(Output::Send { to: node, message: hello });
     }
 
-    /// The link to another node is gone.
+    /// Handles the end of the link to another node.
     pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.link_levels.remove(&node);
         self.unrepeated.remove(&node);
@@ -560,7 +566,7 @@ impl Protocol {
         }
     }
 
-    /// A message from a linked node. Messages from clients and from other swarms are dropped.
+    /// Handles a message from a linked node. Messages from clients and from other swarms are dropped.
     pub fn message(&mut self, from: NodeId, message: Message, now: Timestamp) {
         let Some(hello) = self.peers.get(&from) else { return };
         let their_swarm = hello.as_ref().and_then(Hello::swarm);
@@ -588,7 +594,7 @@ impl Protocol {
         }
     }
 
-    /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same request id follows.
+    /// Handles a request. An [`Output::Respond`] or [`Output::Forward`] with the same request id follows.
     pub fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
         let response = match *request {
             Request::Node(NodeRequest::ListMembers(ListMembers { known: Some(known) })) => {
@@ -621,14 +627,15 @@ impl Protocol {
         }
     }
 
-    /// All batches of [`Output::Persist`] up to this one are on the disk, which took up to `longest_sync` for each.
+    /// Notes that all batches of [`Output::Persist`] up to `batch` are on the disk. Each sync took at most
+    /// `longest_sync`.
     pub fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.persisted(batch, longest_sync, now);
         }
     }
 
-    /// The level of an [`Output::SaveLevel`] is on the disk, or the node has none.
+    /// Notes that the level of an [`Output::SaveLevel`] is on the disk. A node without a disk reports this too.
     pub fn level_saved(&mut self, level: Level, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.level_saved(level, now);
@@ -636,14 +643,14 @@ impl Protocol {
         self.shut_out_older();
     }
 
-    /// The snapshot of an [`Output::Save`] is on the disk.
+    /// Notes that the snapshot of an [`Output::Save`] is on the disk.
     pub fn saved(&mut self, id: u64, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.saved(id, now);
         }
     }
 
-    /// The disk is full, or has free space again.
+    /// Sets whether the disk is full.
     pub fn set_full(&mut self, full: bool) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.set_full(full);
@@ -652,7 +659,7 @@ impl Protocol {
         self.outputs.push_back(Output::Event(event));
     }
 
-    /// The disk has stalled, or works again.
+    /// Sets whether the disk has stalled.
     pub fn set_stalled(&mut self, stalled: bool) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.set_stalled(stalled);
@@ -682,7 +689,7 @@ impl Protocol {
         }
     }
 
-    /// The store needs a snapshot of a partition, to truncate its log.
+    /// Requests a snapshot of a partition, which the store needs in order to truncate its log.
     pub fn persist_snapshot(&mut self, partition: PartitionId) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.persist_snapshot(partition);
@@ -708,7 +715,8 @@ impl Protocol {
         }
     }
 
-    /// The node stops after its next outputs. They save what it knows as committed, for stale reads after its restart.
+    /// Makes the next outputs save which log entries the node knows to be committed, so that it can serve stale reads
+    /// after a restart. Call it just before the node stops.
     pub fn save_commits(&mut self, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.save_commits(now);
@@ -723,8 +731,8 @@ impl Protocol {
         }
     }
 
-    /// Whether a requested stop need not wait any longer. A full disk may never store the handover, and its operator may
-    /// be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
+    /// Whether a requested stop doesn't have to wait any longer. A full disk may never store the handover, and its
+    /// operator may be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
     fn is_ready_to_stop(&self) -> bool {
         matches!(&self.stage, Stage::Serving(swarm) if swarm.is_disk_full()) || self.has_handed_over()
     }
@@ -742,12 +750,12 @@ impl Protocol {
         }
     }
 
-    /// The node's ticket has changed.
+    /// Sets the ticket with which other nodes join, after it has changed.
     pub fn set_ticket(&mut self, ticket: Hidden<String>) {
         self.config.ticket = ticket;
     }
 
-    /// The node's listening addresses have changed.
+    /// Sets the node's listening addresses, and announces them if they have changed.
     pub fn set_addresses(&mut self, addresses: Vec<String>, now: Timestamp) {
         if self.config.addresses == addresses {
             return;
@@ -759,7 +767,7 @@ impl Protocol {
         self.say_hello();
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due. Call it at [`Protocol::next_deadline`].
     pub fn handle_deadline(&mut self, now: Timestamp) {
         if self.next_hello <= now {
             self.next_hello = now + HELLO_INTERVAL;
@@ -837,7 +845,7 @@ impl Protocol {
         }
     }
 
-    /// The swarm that this node serves in.
+    /// The node's state as a member of a swarm. `None`: it is searching for one, or has left.
     pub fn serving(&mut self) -> Option<&mut JoinedMember> {
         match &mut self.stage {
             Stage::Serving(swarm) => Some(swarm),
@@ -1058,8 +1066,8 @@ impl Protocol {
         }
     }
 
-    /// Repeats the hello to all peers. It waits for a packet that goes anyway, if there will be one soon: that of a ping.
-    /// If none has come since the last round, it goes alone.
+    /// Repeats the hello to all peers. If a ping will soon go to a peer, the hello waits to share that packet. If no
+    /// ping has gone since the last round, the hello is sent alone.
     fn repeat_hellos(&mut self) {
         for node in self.peers.keys().copied().collect::<Vec<_>>() {
             let may_wait = self.serving().is_some_and(|swarm| swarm.exchanges_pings(node));

@@ -124,7 +124,8 @@ impl Member for Protocol {
             }
             Stage::Searching(_) | Stage::Left => return Err(Refusal::NotServing),
         }
-        // The partition's versions and tokens have leapt ahead; the others should know before they get such a token.
+        // The partition's versions and tokens have jumped ahead. The other members should know that before they see one
+        // of the new tokens.
         self.say_hello();
         Ok(())
     }

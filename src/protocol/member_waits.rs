@@ -10,9 +10,9 @@ use super::Output;
 use roundtable_core::time::Timestamp;
 use roundtable_wire::{ListMembers, MemberList, NodeResponse, Refusal, Response};
 
-/// Time between two looks at the members, while any request waits.
+/// The interval at which the node checks whether the list of members has changed, while any request waits for that.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// The most requests that wait, per node.
+/// The most requests that may wait for a change of the members, per node.
 const MAX_WAITS: usize = 4096;
 
 #[derive(Debug, Default)]

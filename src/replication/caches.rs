@@ -10,6 +10,9 @@
 //! writers nothing, and can be renewed later. A cache that puts a key drops its copy by itself, and so gets no
 //! invalidation.
 //!
+//! An absent key is granted like any other. A flush or a restore invalidates all keys. The leader sends a cache new
+//! invalidations only after the cache has confirmed the earlier ones.
+//!
 //! A closed link ends no cache lease: the cache's process may still run. `group::cache_leases` keeps other leaders from
 //! writing under these cache leases.
 

@@ -1,4 +1,8 @@
-//! All Raft groups of a node in one driver without I/O.
+//! Replicates each partition with Raft, so that an acknowledged write survives the loss of a minority of its replicas.
+//! All Raft groups of a node run in one state machine without I/O, [`MultiRaft`], which comments also call the
+//! *driver*.
+//!
+//! Start reading at [`MultiRaft`], and then at `group`, which is one replica of one partition.
 //!
 //! **Problem.** A node holds replicas of many small groups. A set of tasks per group wakes a dozen tasks per write, and
 //! sends the messages of every group separately. And code with its own clock and tasks cannot be simulated.
@@ -7,11 +11,11 @@
 //! linearizable reads see every write acknowledged before they began; the same inputs, timestamps and seed give the
 //! same outputs bit for bit. No message from the network, however malformed, makes the driver panic.
 //!
-//! **Method.** The caller feeds one [`MultiRaft`] with proposals, reads, messages, links and time. Inputs only mark groups
-//! as touched; [`MultiRaft::poll_output`] then handles each touched group once, and packs the messages of all groups to
-//! one node into one [`Output::Frame`]. Consensus is `TiKV`'s raft-rs (Ongaro's dissertation: pre-vote 9.6, leader
-//! transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this module depends on it, and its comments call that
-//! library *Raft*.
+//! **Method.** The caller feeds one [`MultiRaft`] with proposals, reads, messages, links and time. Inputs only mark
+//! groups as touched; [`MultiRaft::poll_output`] then handles each touched group once, and packs the messages of all
+//! groups to one node into one [`Output::Frame`]. Consensus is `TiKV`'s raft-rs (Ongaro's dissertation: pre-vote 9.6,
+//! leader transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this crate depends on it, and its comments call
+//! that library *Raft*.
 //!
 //! - **Leader leases** rest on `ReadIndex` rounds alone. A follower that hears from its leader supports no other node
 //!   for [`MultiRaftConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves
@@ -22,7 +26,7 @@
 //!   leader refuses to vote, so a broken link alone disturbs no group.
 //! - **Membership** uses replica ids that are never reused. A change is based on one configuration and refused if
 //!   another is in force. A replica that the group removed is told so, or asks, and then deletes itself.
-//! - **Growth.** A split makes a new group of the same voters: see `driver::growth`.
+//! - **Growth.** A split makes a new group of the same voters: see `multi_raft::growth`.
 //! - **Memory.** Applied entries are removed from the log; a replica that lags too far receives a snapshot in pieces.
 //! - **Durability**, if [`MultiRaftConfig::durable`]: the driver emits what to store as [`Output::Persist`], one batch for
 //!   all groups of a pass, and sends nothing that depends on it before [`MultiRaft::persisted`]. Otherwise a node that

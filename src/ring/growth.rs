@@ -27,22 +27,23 @@ const MAX_DEPTH: u32 = MAX_PARTITIONS.ilog2();
 pub struct Growth(u8);
 
 impl Growth {
-    /// The state in which all partitions have this depth.
+    /// The state in which all partitions have been split `depth` times.
     pub fn at(depth: u8) -> Self {
         Self(depth.saturating_mul(2))
     }
 
-    /// The state in which partitions are being split to this depth. All have reached the depth before it.
+    /// The state in which partitions are being split for the `depth`th time. All of them have completed the split
+    /// before that.
     pub fn towards(depth: u8) -> Self {
         Self(depth.saturating_mul(2).saturating_sub(1))
     }
 
-    /// The depth that all partitions have reached.
+    /// The number of splits that all partitions have completed.
     pub fn depth(self) -> u8 {
         self.0 / 2
     }
 
-    /// The depth that all partitions shall have.
+    /// The number of splits that all partitions will have completed when the current doubling, if any, has ended.
     pub fn target(self) -> u8 {
         self.0.div_ceil(2)
     }
@@ -68,13 +69,14 @@ impl From<PartitionCount> for Division {
 }
 
 impl Division {
-    /// The division of a swarm with so many `partitions` at this depth. `None`: no swarm has that number there.
+    /// The division of a swarm that has this number of `partitions` after `depth` doublings. `None`: no swarm can have
+    /// that number at that depth.
     pub fn of(partitions: u32, depth: u8) -> Option<Self> {
         let base = PartitionCount::new(partitions.checked_shr(depth.into())?).ok()?;
         Self::from(base).at(depth).filter(|division| division.count().get() == partitions)
     }
 
-    /// The same swarm at another depth. `None`: that would be too many partitions.
+    /// The division of the same swarm after `depth` doublings. `None`: that would be too many partitions.
     pub fn at(self, depth: u8) -> Option<Self> {
         (u32::from(depth) <= MAX_DEPTH && self.base << depth <= MAX_PARTITIONS)
             .then_some(Self { depth, ..self })
@@ -95,7 +97,7 @@ impl Division {
         PartitionCount(self.base << self.depth)
     }
 
-    /// All partitions, by their numbers.
+    /// The arcs of all partitions, in their order on the circle.
     pub fn spans(self) -> impl Iterator<Item = Span> {
         (0..self.count().get()).map(move |number| self.span(number))
     }
@@ -110,7 +112,7 @@ impl Division {
         (number.0 < self.count().get()).then(|| self.span(number.0))
     }
 
-    /// The partition with this id. `None`: it comes with a later split, if ever.
+    /// The partition with this id. `None`: only a later split can create it.
     pub fn with_id(self, id: PartitionId) -> Option<Span> {
         let number = || (id.0 % self.base) << self.depth | self.mirrored(id.0 / self.base);
         (id.0 < self.count().get()).then(|| self.span(number()))
@@ -142,7 +144,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The division of the ring that this is a part of.
+    /// The division of the circle that this partition belongs to.
     pub fn division(self) -> Division {
         self.division
     }
@@ -152,12 +154,13 @@ impl Span {
         self.division.depth
     }
 
-    /// Its place on the ring among the partitions of its depth. Despite its type, this is not its [id](Self::id).
+    /// The partition's place on the circle among the partitions of its depth. Despite its type, this is not the
+    /// partition's [id](Self::id).
     pub fn number(self) -> PartitionId {
         PartitionId(self.start >> (MAX_DEPTH - u32::from(self.depth())))
     }
 
-    /// Its id. After a split, the lower half keeps it.
+    /// The id of the partition's Raft group. After a split, the lower half keeps the id.
     pub fn id(self) -> PartitionId {
         PartitionId((self.start >> MAX_DEPTH) + self.division.base * self.division.mirrored(self.number().0))
     }
@@ -168,19 +171,19 @@ impl Span {
         Some([0, 1].map(|half| next.span(2 * self.number().0 + half)))
     }
 
-    /// The partition that had its arc at an earlier depth.
+    /// The ancestor that contained this partition's arc at an earlier depth.
     #[must_use]
     pub fn before(self, depth: u8) -> Self {
         let depth = depth.min(self.depth());
         Division { depth, ..self.division }.span(self.number().0 >> (self.depth() - depth))
     }
 
-    /// Whether its arc has this position.
+    /// Whether the partition's arc contains this position.
     pub fn holds(self, position: RingPosition) -> bool {
         self.division.holding(position) == self
     }
 
-    /// The first 64 bits of the position at which its arc begins.
+    /// The first 64 bits of the position at which the partition's arc begins.
     pub fn first_position(self) -> u64 {
         self.division.count().start_of(self.number())
     }

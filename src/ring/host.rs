@@ -42,10 +42,10 @@ pub enum Domain {
 }
 
 impl Domain {
-    /// Both kinds, the larger one first.
+    /// Both kinds of failure domain, the larger one first.
     pub const ALL: [Self; 2] = [Self::Zone, Self::Machine];
 
-    /// The domain of a member, if it is known.
+    /// The name of a member's zone or machine, depending on this kind, if it is known.
     pub fn of(self, node: NodeId, hosts: &Hosts) -> Option<&DomainName> {
         let host = hosts.get(&node)?;
         match self {
@@ -54,7 +54,7 @@ impl Domain {
         }
     }
 
-    /// Its name in messages.
+    /// The word for this kind of failure domain in messages.
     pub fn word(self) -> &'static str {
         match self {
             Self::Zone => "zone",

@@ -46,23 +46,23 @@ use super::spread::{Spread, WHOLE};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 
-/// Virtual nodes of a member. Measured with 4 to 20 members: 8 cause up to 50 % more moves; more than 32 gain
-/// nothing, and each costs a hash per ring.
+/// The number of positions that each member has on the hash circle. Measured with 4 to 20 members, 8 positions cause up
+/// to 50 % more moves. More than 32 gain nothing, and each costs a hash whenever a ring is built.
 const VIRTUAL_NODES: u32 = 32;
 
 /// The bound on a member's load relative to its share, as a numerator and a denominator.
 const BOUND: (u64, u64) = (5, 4);
 
-/// The number of nearest members that are listed for each partition at first. Rarely are so many of them full that a
-/// partition needs more.
+/// The number of nearest members that are considered for each partition at first. It is rare that so many of them have
+/// reached their load bound that a partition needs more.
 const NEAREST: usize = 16;
 
 /// How much a partition prefers a member, where lower is better. The first field is the clockwise distance from the
 /// partition to the member's next virtual node, divided by the member's weight. The second is the member's index.
 type Preference = (u64, usize);
 
-/// The replica sets, concatenated: `width` members each, the owner first. `members` is ascending and distinct, `width`
-/// at most its length.
+/// Computes the replica sets of all partitions, and returns them concatenated: `width` members each, the owner first.
+/// `members` must be ascending and distinct, and `width` at most its length.
 pub(super) fn place(
     level: Level,
     members: &[(NodeId, u32)],
@@ -315,7 +315,7 @@ impl<'a> Assignment<'a> {
         self.loads[member] < self.bounds[member]
     }
 
-    /// Whether a partition may take this member, if it gives up another one.
+    /// Whether a partition may take `member` as a replica, if it gives up the member `given_up`.
     fn may_take(&self, partition: usize, member: usize, given_up: Option<usize>) -> bool {
         let chosen = &self.chosen[partition];
         let kept = chosen.iter().copied().filter(|holder| Some(*holder) != given_up);

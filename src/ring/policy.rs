@@ -11,7 +11,7 @@ use super::DEFAULT_REPLICAS;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
 
-/// The most removed nodes that a swarm remembers. If a node that was removed before those returns, it keeps its id, and
+/// The most removed nodes that a swarm remembers. If a node that was removed even earlier returns, it keeps its id, and
 /// gets new replicas.
 const MAX_REMOVED: usize = 128;
 
@@ -73,12 +73,12 @@ impl PlacementPolicy {
         self.removed.iter().any(|(_, removed)| *removed == node)
     }
 
-    /// Whether nothing was ever decided. Such a policy is neither sent nor stored.
+    /// Whether nothing was ever decided. A blank policy is neither sent nor stored.
     pub fn is_blank(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The policy after one more decision.
+    /// The policy that results from applying one more decision to this one.
     #[must_use]
     pub fn with(&self, change: PolicyChange) -> Self {
         let mut news = Self::default();

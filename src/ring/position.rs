@@ -71,7 +71,7 @@ impl PartitionCount {
         Ok(Self(count))
     }
 
-    /// The number.
+    /// The number of partitions, as an integer.
     pub const fn get(self) -> u32 {
         self.0
     }

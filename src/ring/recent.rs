@@ -9,7 +9,8 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 
-/// The number of rings in the cache: that of the partitions and the two of the blocks, each before and after a change.
+/// The number of rings in the cache: the ring of the partitions and the two rings of the dataset blocks, each before
+/// and after a change of the members.
 const KEPT: usize = 6;
 
 /// The arguments from which a ring is built.

@@ -25,7 +25,7 @@ use roundtable_core::mutation::{Mutation, planted};
 
 /// The share of a member that holds every partition. Shares are fixed-point numbers, in which this stands for 1.
 pub(super) const WHOLE: u64 = 1 << 20;
-/// The most that a rule may multiply a member's share by.
+/// The largest factor by which a rule for zones or machines may increase a member's share of the data.
 const MAX_EXCESS: u64 = 2;
 
 /// A rule that limits how many replicas of a partition may be in each zone or on each machine. It names members by
@@ -46,7 +46,8 @@ pub(super) struct Spread {
 type LimitedDomain = (Vec<usize>, usize);
 
 impl Spread {
-    /// The rule for these members; `None`: no rule is possible, or needed.
+    /// Chooses the rule that spreads replicas over these members' zones or machines. `None`: no rule is possible, or
+    /// none is needed.
     pub(super) fn choose(
         level: Level,
         members: &[(NodeId, u32)],
@@ -142,7 +143,7 @@ impl Spread {
         Some(spread)
     }
 
-    /// Whether a partition on these members may have a replica on that one as well.
+    /// Whether a partition that has replicas on `holders` may have one on `member` as well.
     pub(super) fn allows(&self, holders: &(impl Iterator<Item = usize> + Clone), member: usize) -> bool {
         self.domains[member].iter().all(|domain| {
             holders.clone().filter(|holder| self.domains[*holder].contains(domain)).count()

@@ -1,4 +1,7 @@
-//! A deterministic simulator: whole nodes in simulated time, under faults, checked after every step.
+//! A deterministic simulator that tests the whole protocol. It runs nodes and clients in simulated time, injects
+//! faults, and checks the swarm's guarantees after every step.
+//!
+//! Start reading at [`simulate`], which runs one seed. The list below describes the modules.
 //!
 //! **Problem.** A swarm's guarantees must hold whatever crashes, pauses, joins, leaves or is cut off, in whatever
 //! order. Real processes show only the orders that a machine happens to produce, and never the same one twice.
@@ -8,9 +11,9 @@
 //! is one run, bit for bit: [`simulate`] with the same seed gives the same [`Report::digest`].
 //!
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
-//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`protocol` and everything below
-//! it). **What does not**: the tasks and queues of `node::runtime`, libp2p, sockets and frames, the files of
-//! `storage`, swarms that dissolve into others, and discovery. Those are tested with real
+//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`roundtable-protocol` and the crates
+//! below it). **What does not**: the tasks and queues of the runtime in `roundtable-node`, libp2p, sockets and frames,
+//! the files of `roundtable-storage`, swarms that dissolve into others, and discovery. Those are tested with real
 //! processes (`tests/it`).
 //!
 //! - `world`: machines, disks, clocks, the network, and one queue of events;

@@ -1,4 +1,8 @@
-//! The replicated state machine of one partition: a deterministic function of its log.
+//! The data of one partition: its keys, locks, sessions, transactions and datasets, and the rules by which commands
+//! change them. This is the state machine that Raft replicates, so it is a deterministic function of the partition's
+//! log.
+//!
+//! Start reading at [`StateMachine::apply`]. [`Operation`] lists the writes, and [`Query`] lists the reads.
 //!
 //! **Guarantee.** Replicas that applied the same commands at the same indexes are equal, byte for byte in their
 //! [`StateMachine::snapshot`]s, and gave the same replies. So nothing here reads a clock, uses randomness, or depends

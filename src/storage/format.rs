@@ -1,4 +1,4 @@
-//! The file formats of a swarm's directory, described in `docs/storage.md`.
+//! The file formats of a swarm's directory, described in `src/docs/storage.md`.
 
 use std::collections::BTreeMap;
 use std::io;

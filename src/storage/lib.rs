@@ -1,4 +1,7 @@
-//! A swarm's data on the disk of a node.
+//! Stores a node's share of a swarm's data on disk: the Raft logs and snapshots of its replicas, and the blocks of
+//! datasets. After a restart, it reads them back and detects damage.
+//!
+//! Start reading at [`Store`], which has the logs and snapshots. `blocks` stores the blocks of datasets.
 //!
 //! **Problem.** A node holds replicas of many Raft groups. Each must write its terms, votes and entries to disk before
 //! it acknowledges them, but a disk syncs only a few thousand times a second. All of it must survive a crash at any
@@ -10,10 +13,11 @@
 //! affected replicas as damaged, and all replicas that it cannot prove intact.
 //!
 //! **Method.** All replicas share one log, in segments. A thread takes all waiting batches, writes them as one record
-//! and syncs once. Snapshots have their own files; large ones are written by another thread.
-//! `docs/storage.md` has the format and its assumptions.
+//! and syncs once. Snapshots have their own files; large ones are written by another thread. `src/docs/storage.md` has
+//! the format and its assumptions.
 //!
-//! This is the only module that touches the disk for data.
+//! Only this crate writes replicas and blocks to the disk. The other files of a data directory, such as the node's
+//! identity, belong to `roundtable-node`.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
 

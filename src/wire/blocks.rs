@@ -1,4 +1,4 @@
-//! Requests about blocks of datasets. A node answers them from its files, outside its core.
+//! Requests about blocks of datasets. A node answers them from its files, outside its protocol task.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

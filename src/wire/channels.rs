@@ -1,4 +1,4 @@
-//! Messages to those who listen to a channel now. A node keeps them in memory, outside its core.
+//! Messages to those who listen to a channel now. A node keeps them in memory, outside its protocol task.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Invitations by a short code. A node keeps them in memory, outside its core.
+//! Invitations by a short code. A node keeps them in memory, outside its protocol task.
 
 use serde::{Deserialize, Serialize};
 

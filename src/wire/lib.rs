@@ -1,7 +1,9 @@
-//! The messages between nodes, their encoding, and the interface to the network.
+//! The requests, responses and messages that nodes and clients exchange, and their encoding. This crate does no I/O:
+//! `roundtable-net` transports the encoded bytes, and the simulator passes the values.
 //!
-//! *Requests* have a response ([`Rpc`]); *messages* are one-way and may be lost. The modules above this one do no I/O:
-//! `net` transports the encoded bytes, and the simulator passes the values.
+//! Start reading at [`Request`] and [`Response`]. A request gets a response. A [`Message`] is one-way, and may be lost.
+//! `node_calls` has the requests that go to a node rather than to a partition, and `raft` has the messages of
+//! replication.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
 

@@ -125,25 +125,25 @@ pub enum Request {
     },
     /// A request that the receiving node answers itself. Answered by [`Response::Node`].
     Node(NodeRequest),
-    /// A request about blocks of datasets. Answered by [`Response::Blocks`], outside the node's core.
+    /// A request about blocks of datasets. Answered by [`Response::Blocks`], outside the node's protocol task.
     Blocks {
         /// The client's swarm.
         swarm: SwarmId,
         /// The request.
         request: BlockRequest,
     },
-    /// A task of a job. Answered by [`Response::Work`], outside the node's core.
+    /// A task of a job. Answered by [`Response::Work`], outside the node's protocol task.
     Work {
         /// The client's swarm.
         swarm: SwarmId,
         /// The request.
         request: WorkRequest,
     },
-    /// A request about channels. Answered by [`Response::Channels`], outside the node's core.
+    /// A request about channels. Answered by [`Response::Channels`], outside the node's protocol task.
     Channels(ChannelRequest),
-    /// Keep an invitation open. Answered by [`Response::Invitation`], outside the node's core.
+    /// Keep an invitation open. Answered by [`Response::Invitation`], outside the node's protocol task.
     Invite(InviteRequest),
-    /// A request about who may connect. Answered by [`Response::Access`], outside the node's core.
+    /// A request about who may connect. Answered by [`Response::Access`], outside the node's protocol task.
     Access(Box<AccessRequest>),
     /// Take a snapshot of a partition and keep it for a while, to be fetched with [`Request::Piece`]. Linearizable.
     /// Answered by [`Response::Exported`].
@@ -185,7 +185,8 @@ pub enum Request {
         /// Forwarded by another node. Must not be forwarded again.
         forwarded: bool,
     },
-    /// A request to a member of a pool, or from one. Answered by [`Response::Shards`], outside the node's core.
+    /// A request to a member of a pool, or from one. Answered by [`Response::Shards`], outside the node's protocol
+    /// task.
     Shards {
         /// How the pool's key and locks begin.
         pool: Bytes,
@@ -538,7 +539,7 @@ pub enum Message {
     Metadata {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
-        /// The facts.
+        /// The sender's level, name, Redis port, host and growth.
         metadata: MemberMetadata,
     },
     /// Where members run, and their names, as far as the sender knows.

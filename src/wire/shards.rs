@@ -1,4 +1,4 @@
-//! Requests to the owners of an application's shards. A node queues them in memory, outside its core.
+//! Requests to the owners of an application's shards. A node queues them in memory, outside its protocol task.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

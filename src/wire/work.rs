@@ -1,5 +1,5 @@
 //! Requests about jobs: from the process that runs a job to nodes, and between nodes. Like requests about blocks, they
-//! are answered outside the node's core.
+//! are answered outside the node's protocol task.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

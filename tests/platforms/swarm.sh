@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
 # A swarm of two nodes on this Linux and one on another system, the guest, survives a SIGKILL of each.
+# Each node is killed in turn, while one client writes and another holds a lock that this node granted. Every
+# acknowledged write must survive, also for a client that reaches only the guest. Then all nodes crash, and only the
+# guest's disk can bring the last writes back.
 #   tests/platforms/swarm.sh ROUNDTABLE wine PEER      the guest is examples/peer for Windows
 #   tests/platforms/swarm.sh ROUNDTABLE qemu PROGRAM   the guest is roundtable for 64-bit Arm
 source "$(dirname "$0")/hosts.sh"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The command line on three Windows machines under Wine: README's commands, a swarm that is made, backed up and restored,
 # and locks whose holders are killed or hang.
+# The command of the killed or suspended holder has started a detached process.
 #   tests/platforms/windows.sh ROUNDTABLE ROUNDTABLE.exe
 source "$(dirname "$0")/hosts.sh"
 linux=$(realpath "$1") windows=$(realpath "$2")

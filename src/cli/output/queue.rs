@@ -29,8 +29,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A server that ends waits this long for its output to take the next line. A command looks this often for a signal.
 const LAST_WAIT: Duration = Duration::from_secs(1);
 
-/// The outlets of standard output and standard error: the same one if both lead to one file, so that lines keep
-/// their order.
+/// The queues of standard output and standard error: the same one if both lead to one file, so that lines keep their
+/// order.
 static OUTLETS: [OnceLock<Arc<OutputQueue>>; 2] = [const { OnceLock::new() }; 2];
 
 /// Whether each of them is a file. A journal or a container engine adds times by itself.

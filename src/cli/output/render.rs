@@ -72,7 +72,7 @@ impl Output {
         }
     }
 
-    /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
+    /// From now on, this process neither waits for its output nor exits because of it: see [`queue`].
     pub(crate) fn detach(self) -> io::Result<()> {
         queue::detach([self.format, super::log::format()])
     }

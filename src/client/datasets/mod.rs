@@ -4,7 +4,7 @@
 //! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, `transfer` moves
 //! one block, and `chain` lets its replicas pass it on. `sealing` ends a write, `backup` adds datasets to backups, and `census` counts their copies.
 //!
-//! Members store, repair and scrub the blocks in `node/services/blocks`.
+//! Members store, repair and scrub the blocks in `node/services/datasets`.
 //!
 //! **Method.** Raft replicates only a dataset's *manifest*, which describes its blocks. A block counts as written when
 //! a majority of its replicas has stored it. Then one write *seals* the dataset: it stores the manifest under its name.

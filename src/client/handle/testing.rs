@@ -113,7 +113,7 @@ pub(crate) struct World {
     pub(crate) delayed: Vec<Request>,
     pub(crate) asked: Vec<NodeId>,
     pub(crate) views: u32,
-    /// The encoded length of all answers to linearizable reads and glances.
+    /// The encoded length of all responses to linearizable reads and batches of reads.
     pub(crate) read_bytes: usize,
     writes: usize,
     pub(crate) wanted: Vec<NodeId>,
@@ -352,7 +352,7 @@ impl Net {
         self.world().writes
     }
 
-    /// The bytes that linearizable reads and glances have returned.
+    /// The bytes that linearizable reads and batches of reads have returned.
     pub fn read_bytes(&self) -> usize {
         self.world().read_bytes
     }

@@ -1,10 +1,10 @@
 //! Which blocks of datasets have no copy without some node, machine or zone.
 //!
 //! **Method.** Each node keeps a [`BlockCount`]: its blocks, grouped by the other members that hold them. With each of
-//! those members it gives the number of *losses* that the member had before it listed its copies. That number changes when
-//! a member restarts, drops a block or finds one damaged. A checkup fetches the counts of all members, and so their
-//! current numbers. It counts a copy only if its member has responded, and with the same number. So an old count can
-//! only understate the copies.
+//! those members it gives the number of *losses* that the member had before it listed its copies. That number changes
+//! when a member restarts, drops a block or finds one damaged. A health report fetches the counts of all members, and
+//! so their current numbers. It counts a copy only if its member has responded, and with the same number. So an old
+//! count can only understate the copies.
 //!
 //! A member of 0.1.10 has no count. While one runs, a [`Census`] asks for each block instead.
 

@@ -64,7 +64,7 @@ pub struct Gathered {
 }
 
 impl HealthReport {
-    /// A checkup without any request, from the answers of all members.
+    /// A health report without any request, from the responses of all members.
     pub fn of(view: SwarmView, statuses: Vec<NodeStatus>, layout: Layout, differences: Differences) -> Self {
         Self {
             view,
@@ -192,7 +192,8 @@ impl HealthReport {
     }
 }
 
-/// Checkups for a display that is renewed each second. It asks only every few seconds for the facts that change rarely.
+/// Makes health reports for a display that is renewed each second. It asks only every few seconds for the facts that
+/// change rarely.
 #[derive(Debug)]
 pub struct RepeatedCheckup {
     purpose: HealthScope,
@@ -212,7 +213,7 @@ impl RepeatedCheckup {
         Self { purpose, kept: None }
     }
 
-    /// The next checkup. The caller may have the statuses already.
+    /// The next health report. The caller may have the statuses already.
     pub async fn look(
         &mut self,
         client: &Client,

@@ -1,4 +1,4 @@
-//! What each user of a checkup leaves out, and why. No other place may leave out a fact.
+//! What each user of a health report leaves out, and why. No other place may leave out a fact.
 
 use roundtable_core::member::SMALL_SWARM;
 use roundtable_wire::SwarmView;
@@ -6,7 +6,7 @@ use roundtable_wire::SwarmView;
 /// How many members of a large swarm judge it for `/metrics`. With all, each scrape would link every member with every other.
 const JUDGES: usize = 3;
 
-/// What a checkup is for.
+/// What a health report is for, which decides the facts that it leaves out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HealthScope {
     Doctor,
@@ -48,7 +48,7 @@ pub(super) enum Fact {
     Blocks,
 }
 
-/// Whose statuses a checkup has.
+/// Whose statuses a health report has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asked {
     /// Those of all members with data.

@@ -6,7 +6,7 @@
 //! repeated on other nodes.
 //!
 //! **Method.** The [`coordinator`](super::coordinator) assigns the tasks ([`map_reduce`](super::map_reduce)) to nodes.
-//! [`compute`](roundtable_compute::programs) explains programs, and how pairs get from `map` to `reduce`.
+//! [`programs`](roundtable_compute::programs) explains programs, and how pairs get from `map` to `reduce`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -280,7 +280,7 @@ impl From<Error> for JobError {
 /// # Jobs, sorting and datasets
 impl Client {
     /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
-    /// have it. `roundtable::docs::usage` lists the built-in programs.
+    /// have it. `roundtable help job run` lists the built-in programs.
     ///
     /// The name may be that of a command that members offer (`roundtable up --program`). The command then runs for each
     /// record, and again if its member is lost or may be broken. Each line that it prints is a record of the output.

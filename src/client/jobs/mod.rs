@@ -8,7 +8,8 @@
 //! reduces one range of all runs. With `stream`, the caller of a sort merges the runs itself; with `alone`, it also
 //! makes them. Workers and callers share `shuffle`, which fetches runs, and `merge`.
 //!
-//! The algorithms are in [`sort`](roundtable_compute::sort) and [`compute`](roundtable_compute::programs), which use no network.
+//! The algorithms are in [`sort`](roundtable_compute::sort) and [`programs`](roundtable_compute::programs), which use
+//! no network.
 
 mod alone;
 mod commands;

@@ -8,7 +8,7 @@
 //!
 //! **Method.** A grant is a write to the partition. A waiter asks its partition to report a change of its position, and
 //! gets a message as soon as that change is applied. One task of the client renews all locks and queue positions, with
-//! one message to each node that leads any of them ([`keeper`]). A lease counts from the moment *before* the last
+//! one message to each node that leads any of them ([`renewer`]). A lease counts from the moment *before* the last
 //! acknowledged request was sent, so no delay on the way can make it too long.
 
 mod calls;

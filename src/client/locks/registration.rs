@@ -1,4 +1,4 @@
-//! Keys that live as long as their process. Each has a claim, which the keeper renews like that of a lock.
+//! Keys that live as long as their process. Each has a claim, which the `LeaseRenewer` renews like that of a lock.
 //!
 //! A task *heals* a registration that has lapsed: it registers the key again, unless another client has written it.
 

@@ -43,13 +43,13 @@ struct PendingCall<'a> {
     options: &'a CallOptions,
     to: Option<NodeId>,
     request: Request,
-    /// Whether the request changes anything, so that a lost response leaves its outcome unknown.
+    /// Whether the request changes anything. If it does, a lost response leaves its outcome unknown.
     changes: bool,
     retries: Retries,
 }
 
 impl<'a> PendingCall<'a> {
-    /// The future is boxed, so that it is compiled once for all types of requests.
+    /// Sends the request, with retries. The future is boxed, so that it is compiled once for all types of requests.
     fn run(mut self) -> Boxed<'a, Result<Response, Error>> {
         boxed(async move { unconstrained_after_yield(pin!(self.run_attempts())).await })
     }

@@ -1,4 +1,4 @@
-//! Runs a future in a task, so that it goes on while its caller doesn't poll it.
+//! Runs a future in a task, so that it continues while its caller doesn't poll it.
 //!
 //! An application may leave a future unpolled for any time, as `buffer_unordered` does during the body of its loop. If
 //! that future is a write that holds a sequence number, or a place among the limited writes in flight, other calls

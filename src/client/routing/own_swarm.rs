@@ -21,7 +21,8 @@
 //! | a client that found its node on this machine | dials that node's new port | the runtime directory shows a member of its own swarm there | `connection/follow.rs` |
 //! | a client with a login | dials an address from multicast | the node there names the id of the login's swarm | `connection/follow.rs` |
 //! | a client with the secret of this machine | takes the rotated secret | a node of this machine has it | `net/discovery/rendezvous.rs` |
-//! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has started on this machine | `node/local_nodes.rs`, `connection/follow.rs` |
+//! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has
+//! started on this machine | `node/start/local_nodes.rs`, `connection/follow.rs` |
 //! | a member | takes the rotated secret | a member of its swarm sends it | `node/runtime/access.rs` |
 //! | a member | joins another swarm | its own is empty and dissolves, or all other members have left |
 //! `protocol/same_name/mod.rs` |
@@ -53,14 +54,14 @@ use roundtable_wire::{
 };
 use tracing::warn;
 
-/// Timeout of the question where a swarm comes from.
+/// The timeout of the request that asks another swarm whether it is a successor of the client's own.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks which swarm the client belongs to, and decides whether it may move to another swarm with the same name.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 
-/// What a client last knew of its swarm.
+/// What a client last knew about its own swarm, and about other swarms that have responded in its place.
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
@@ -78,7 +79,7 @@ struct LastSeen {
 }
 
 impl OwnSwarm {
-    /// Lets a new client enter only these swarms, and those that continue them.
+    /// Lets a new client enter only these swarms and their successors.
     pub(crate) fn bind(&self, wanted: BTreeSet<SwarmId>) {
         lock(&self.0).wanted = wanted;
     }
@@ -114,7 +115,8 @@ impl OwnSwarm {
     /// The error for a failed request, if the only swarm that responds is one that the client doesn't follow.
     pub(crate) fn replacement_error(&self) -> Option<Error> {
         let seen = lock(&self.0);
-        // If that is a restored copy, the user needn't act: the client is still looking for its own swarm.
+        // If that swarm is a restored copy, the user doesn't have to act: the client is still looking for its own
+        // swarm.
         seen.replaced_at
             .map(|_| if seen.silence_check.is_some() { Error::Unreachable } else { Error::OtherSwarm })
     }

@@ -43,11 +43,11 @@ const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 const BUSY_FORWARDS: u32 = 16;
 /// The most links that a busy client opens for keys and locks.
 const BUSY_LINKS: usize = 16;
-/// How long a view is used while the swarm grows. Only a new one tells that all partitions are split.
+/// How long a view is used while the swarm doubles its partitions. Only a new view shows that all partitions are split.
 const GROWING_VIEW: Duration = Duration::from_secs(1);
-/// A response is *slow* if it takes this much longer than three requests for a view.
+/// A response is *slow* if it takes this much longer than three times the latency of a request for a view.
 const SLOW_RESPONSE: Duration = Duration::from_millis(20);
-/// The shortest time between two views that slow responses lead to.
+/// The shortest time between two requests for a view that are caused by slow responses.
 const SLOW_VIEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The shortest time between two views that slow responses lead to, for a client within a node, which gets a view
 /// without any network.
@@ -204,7 +204,7 @@ impl Router {
     }
 
     /// Marks the view of `swarm` as stale, because a node has contradicted it: every call requests a new one before it
-    /// goes on. The old view is kept until then, to prefer the known one of two linked swarms with the same name.
+    /// continues. The old view is kept until then, to prefer the known one of two linked swarms with the same name.
     pub(crate) fn mark_stale(&self, swarm: SwarmId) {
         let mut routes = lock(&self.routes);
         routes.is_stale |= routes.view.as_ref().is_some_and(|view| view.swarm == swarm);

@@ -35,7 +35,7 @@ const BULK_TARGET: Duration = Duration::from_millis(2);
 const BULK_BYTES_AT_ONE_MS: usize = 640;
 /// The most writes in flight to one node: three quarters of the requests that a link takes.
 const MAX_WRITES: usize = 3072;
-/// The number of queues from which the idle ones are dropped when a new one is added.
+/// Once there are this many queues, one for each node, the idle ones are dropped whenever a new one is added.
 const MAX_IDLE_QUEUES: usize = 256;
 
 /// The writes that wait for, or are in flight to, one node, and that node's recent response times.
@@ -68,7 +68,7 @@ impl ResponseTimes {
         }
     }
 
-    /// The median of the rounds, so that one pause doesn't count.
+    /// The median of the rounds' longest response times, so that one pause doesn't count.
     fn usual(self) -> Duration {
         let mut times = self.rounds.map(|(_, longest)| longest);
         times.sort_unstable();
@@ -133,7 +133,8 @@ impl SendWindows {
         Ok(permit)
     }
 
-    /// The time of a lone write to this node. If there were no writes to it, that of the fastest node.
+    /// The latency of a write to this node that waits behind no other. If there were no writes to the node, this is the
+    /// latency of the fastest node.
     pub(crate) fn lone_time(&self, node: Option<NodeId>) -> Duration {
         let queues = lock(&self.queues);
         let fastest = || queues.values().map(|queue| queue.writes.lone_time()).min().unwrap_or_default();

@@ -5,7 +5,7 @@
 //! may only have responded first. The client would write to the copy, and hold locks there, while the original serves.
 //!
 //! **Method.** A task dials every member with data again. The swarm is *silent* once no member has responded for
-//! [`SILENCE`] after the last of those dials has begun. The task goes on dialling, so that the result is still current
+//! [`SILENCE`] after the last of those dials has begun. The task keeps dialling, so that the result is still current
 //! when the client moves. It ends after a response, after a pause of the process, and when the client no longer asks.
 //! The next call of [`SilenceCheck::is_silent`] starts it again.
 
@@ -24,11 +24,12 @@ use roundtable_net::{RedialState, Rpc};
 use roundtable_wire::MemberView;
 use tracing::warn;
 
-/// How long the members have to respond. Each is dialled at least twice in this time.
+/// How long the members of the client's swarm have to respond before the swarm counts as silent. Each is dialled at
+/// least twice in this time.
 const SILENCE: Duration = Duration::from_secs(5);
 /// Time between two polls of the dials.
 const TICK: Duration = Duration::from_millis(100);
-/// A time between two polls that shows that the process was paused.
+/// If this much time passes between two polls of the dials, the process was paused.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time without a call of [`SilenceCheck::is_silent`] after which the task ends.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);

@@ -21,14 +21,15 @@ use roundtable_wire::{ListMembers, NodeResponse, Response};
 
 /// The number of members with data that a client should know, so that it has another address if any one fails.
 const ENOUGH_MEMBERS: usize = 3;
-/// Time between two checks of the link, and the shortest time between two views.
+/// The time between two checks of the link with the node that sent the view, and the shortest time between two requests
+/// for a view.
 const TICK: Duration = Duration::from_secs(1);
-/// How many ticks a view is used for, for each of its members.
+/// A view is used for this many ticks for each member that it lists.
 const TICKS_PER_MEMBER: usize = 5;
 
 #[doc(hidden)]
 impl InternalClient<'_> {
-    /// Starts the task that keeps the view current. It ends with the last clone.
+    /// Starts the task that keeps the view current. The task ends when the last clone of the client is dropped.
     pub fn keep_view_current(self) {
         self.spawn(keep_current(Arc::downgrade(&self.client.shared), self.rpc().clone()));
     }

@@ -267,7 +267,8 @@ impl Joining {
 }
 
 /// The pause between two looks at a list of so many memberships, if it matters. Without it, the members of a large pool
-/// would fetch the list for each one that joins, and their leader would have no time for their renewals.
+/// would fetch the list for each one that joins, and their leader would have no time for their renewals. So a pool of
+/// 1,000 may take 4 s to notice that a member has joined or gone, and a pool of 4,096 a minute.
 fn look_pause(memberships: usize) -> Option<Duration> {
     Some(TIME_PER_MEMBERSHIP * u32::try_from(memberships * memberships).unwrap_or(u32::MAX))
         .filter(|pause| *pause > SETTLE / 10)

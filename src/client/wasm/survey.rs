@@ -4,6 +4,9 @@
 //! the number of loops, or of branches; with the product of blocks and variables; with the targets of jump tables; and
 //! with the depth of nested loops. Code crafted for that takes minutes and gigabytes for some ten kilobytes. Compiled
 //! programs that people write stay far below it. The weights below were fitted to measurements of crafted code.
+//!
+//! Compiling the largest accepted component takes several seconds and about 0.5 GB of memory. The smallest components
+//! of Python and JavaScript have 18 MB and 12 MB, so they exceed the size limit of 8 MiB.
 
 use wasmparser::{BlockType, FunctionBody, Operator, Parser, Payload};
 

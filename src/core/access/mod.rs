@@ -5,9 +5,10 @@
 //! **Guarantee.** A ticket allows what its [`Rights`] say. A member that has heard of a revocation, an expulsion or a new
 //! secret never forgets it, and tells every member that it meets. None of this needs a quorum.
 //!
-//! **Method.** Members share one [`Secret`]; each ticket of a client has its own. Every member has the [`AccessList`], with
-//! the public keys of the tickets. `net` asks the list about each connection, `wire` says which rights a request needs,
-//! and `node` spreads and saves the list. `docs/security.md` says what an attacker can do.
+//! **Method.** Members share one [`Secret`]; each ticket of a client has its own. Every member has the [`AccessList`],
+//! with the public keys of the tickets. `roundtable-net` asks the list about each connection, `roundtable-wire` says
+//! which rights a request needs, and `node` spreads and saves the list. `src/docs/security.md` says what an attacker
+//! can do.
 
 mod list;
 mod rights;

@@ -52,7 +52,7 @@ impl Membership {
         true
     }
 
-    /// Whether `from` reports the death of a third member that is present here. Such an update goes to
+    /// Whether `from` reports the death of a third member that is present here. A reported death goes to
     /// [`handle_reported_death`](Self::handle_reported_death) instead of foca. A node that only listens accuses nobody,
     /// so it must believe the members.
     pub(super) fn is_reported_death(&self, from: NodeId, update: &foca::Member<Identity>) -> bool {
@@ -88,7 +88,8 @@ impl Membership {
         }
     }
 
-    /// Suspects a member, which is dead unless it refutes that by `deadline`. A running suspicion is never extended.
+    /// Suspects a member, which is declared dead unless it refutes the suspicion by `deadline`. The deadline of a
+    /// running suspicion is never extended.
     pub(super) fn suspect(&mut self, node: NodeId, deadline: Timestamp, now: Timestamp) {
         let Some(member) = self.foca.iter_members().find(|member| member.id().node == node) else { return };
         let identity = member.id().clone();

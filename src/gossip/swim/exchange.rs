@@ -22,18 +22,20 @@ use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 
 /// The most nodes to which a node sends its whole list unasked, in each announce period. After that many exchanges, its
-/// list equals those of most other nodes.
+/// list of members equals the lists of most other nodes.
 pub(super) const MAX_OFFERS: usize = 3;
 
-/// How many times a node compares its list with that of a new neighbour, once in each announce period, until they are
-/// equal.
+/// The most times that a node compares its list of members with that of a new neighbour. It compares once in each
+/// announce period, until the lists are equal.
 pub(super) const MAX_COMPARISONS: u8 = 5;
 
-/// The age up to which a departure is spread as gossip. An older one is spread only in exchanges of lists.
+/// The age up to which a member's death or leave is spread as gossip. An older departure is spread only in exchanges of
+/// lists.
 const GOSSIP_DEPARTURES_FOR: Duration = Duration::from_secs(60);
 
 impl Membership {
-    /// Introduces this node to `node`, and lets it compare what both know of all others.
+    /// Introduces this node to `node`, with a fingerprint by which `node` can tell whether their lists of members
+    /// differ.
     pub(super) fn compare(&mut self, node: NodeId, reply: bool) {
         self.ask_for_first_list(node);
         let others = self.fingerprint_without(node);
@@ -105,7 +107,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Applies the entries that are new. Returns `false` if this node has left; it then only tells the sender so.
+    /// Applies the entries of a received list of members that are new. Returns `false` if this node has left, in which
+    /// case it only tells the sender that it has.
     fn learn(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) -> Result<bool, MembershipError> {
         let named: Vec<Identity> = entries.iter().map(|entry| entry.identity.clone()).collect();
         self.check_member_limit(&named)?;

@@ -25,7 +25,8 @@ pub(super) struct Listening {
 }
 
 impl Membership {
-    /// Begins to listen, with the weight 0. Call it before the first link.
+    /// Makes this node only listen to gossip, with the weight 0 and without becoming a member. Call it before the first
+    /// link.
     pub fn listen(&mut self, now: Timestamp) {
         debug_assert!(self.links.is_empty(), "no member has heard of this node");
         self.listening = Some(Listening::default());
@@ -49,7 +50,8 @@ impl Membership {
         self.listening.is_some()
     }
 
-    /// Whether this node listens, and knows as many members as the last member that introduced itself.
+    /// Whether this node only listens to gossip, and already knows as many members as the last member that introduced
+    /// itself.
     pub fn has_heard_all(&self) -> bool {
         let others = self.listening.as_ref().and_then(|listening| listening.others);
         others.is_some_and(|others| self.records.len() >= others + 2)

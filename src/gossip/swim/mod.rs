@@ -170,7 +170,7 @@ impl Membership {
         this
     }
 
-    /// This node.
+    /// This node's id.
     pub fn me(&self) -> NodeId {
         self.me
     }
@@ -205,7 +205,7 @@ impl Membership {
         swim.min(links).min(news).min(self.next_announce).min(self.next_exchange)
     }
 
-    /// When the next member becomes suspect or dead because of its link.
+    /// When the next member becomes suspect because of a missing link, or the next suspicion of this node expires.
     fn next_accusation(&self) -> Timestamp {
         let suspected = self.suspected.values().map(|suspicion| suspicion.deadline);
         self.suspect_at.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
@@ -268,8 +268,8 @@ impl Membership {
         self.process_effects(&BTreeMap::new(), now);
     }
 
-    /// Announces to all members that this node leaves; it no longer takes part. Call it when all data is handed over,
-    /// and leave the messages time to be sent before you close the links.
+    /// Announces to all members that this node leaves, and ends its part in gossip. Call it when all data is handed
+    /// over, and give the messages time to be sent before you close the links.
     pub fn leave(&mut self, now: Timestamp) {
         if self.has_left() {
             return;
@@ -326,7 +326,7 @@ impl Membership {
         }
     }
 
-    /// Handles everything that is due.
+    /// Fires the timers that are due: probes, suspicions and comparisons of the list of members.
     pub fn handle_deadline(&mut self, now: Timestamp) {
         if self.has_left() {
             return;
@@ -469,8 +469,8 @@ impl Membership {
         result.map_err(|error| MembershipError::Protocol(error.to_string()))
     }
 
-    /// Whether this is the death of an unknown member with data. Such an update is dropped: the ring depends on the age
-    /// of the death, which only an exchange of lists tells.
+    /// Whether this is the death of an unknown member with data. That update is dropped: the ring depends on the age of
+    /// the death, which only an exchange of lists tells.
     fn needs_age(&self, update: &foca::Member<Identity>) -> bool {
         let said = update.id();
         update.state() == foca::State::Down
@@ -575,7 +575,8 @@ impl Membership {
         }
     }
 
-    /// Takes an incarnation above that of an earlier run of this node, unless it has one already.
+    /// Takes a higher incarnation than `incarnation`, which an earlier run of this node had, unless the current one is
+    /// higher already.
     pub fn outbid_earlier_run(&mut self, incarnation: u64, now: Timestamp) {
         if incarnation >= self.foca.identity().incarnation && !self.has_left() {
             self.raise_incarnation_above(incarnation);
@@ -588,7 +589,7 @@ impl Membership {
         self.become_identity(Identity { incarnation, ..self.foca.identity().clone() });
     }
 
-    /// Removes entries about this node from foca, which takes them for members.
+    /// Removes the entries about this node from foca, which would treat them as other members.
     fn drop_rumours(&mut self) {
         let rumours: Vec<Identity> = self
             .foca
@@ -730,7 +731,8 @@ fn as_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Logs an error of foca on our own inputs. Such an error doesn't stop foca, and the next exchange repairs it.
+/// Logs an error that foca has returned for an input of this node. The error doesn't stop foca, and the next exchange
+/// of lists repairs its state.
 fn log_refused(what: &str, result: Result<(), foca::Error>) {
     if let Err(error) = result {
         tracing::warn!(%error, "membership: {what}");

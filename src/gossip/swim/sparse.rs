@@ -27,19 +27,21 @@ use roundtable_core::vec_map::VecMap;
 /// The number of cycles from which neighbours are chosen. Each cycle orders the members by another quarter of their
 /// public keys.
 const CYCLES: usize = 4;
-/// Least time between two messages with changes.
+/// The least time between two messages that pass changes of members on to the neighbours.
 const SEND_INTERVAL: Duration = Duration::from_millis(100);
-/// Time to restore the link with a neighbour.
+/// How long a neighbour's broken link may stay down before the neighbour becomes suspect.
 const RELINK_LIMIT: Duration = Duration::from_millis(1500);
-/// Time to link with a new neighbour, or with all members when the swarm has become small.
+/// How long a node has to link with a new neighbour, or with all members when the swarm has become small, before it
+/// suspects them.
 pub(super) const LINK_LIMIT: Duration = Duration::from_secs(10);
 /// The longest backoff between two accusations of a neighbour that lives but cannot be linked.
 const MAX_ACCUSATION_INTERVAL: Duration = Duration::from_secs(600);
-/// The delay in handling a deadline from which a node counts as short of CPU.
+/// If a node handles a deadline at least this late, it counts as short of CPU.
 const LATE: Duration = Duration::from_millis(250);
-/// How long a node that is short of CPU accuses no member.
+/// How long a node that is short of CPU neither suspects a member nor declares one dead.
 const ACCUSATION_DELAY: Duration = Duration::from_secs(5);
-/// The most that an accusation is postponed, even if the node is always late.
+/// The longest time for which suspecting a member, or declaring it dead, is postponed, even if the node is always short
+/// of CPU.
 const MAX_ACCUSATION_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of gossip in a large swarm, where a node gossips only with a few members, its *neighbours*.
@@ -122,8 +124,8 @@ impl Membership {
         Some(sparse.neighbours.keys().copied().chain(stand_ins))
     }
 
-    /// The linked nodes to which this node passes changes on: its neighbours, and others in place of those without a
-    /// link.
+    /// The linked nodes to which this node passes on changes: its neighbours, and one other linked node for each
+    /// neighbour without a link.
     pub fn listeners(&self) -> Vec<NodeId> {
         let Some(sparse) = &self.sparse else { return Vec::new() };
         let (near, others): (Vec<_>, Vec<_>) = self.links.iter().partition(|node| sparse.watches(**node));
@@ -164,7 +166,7 @@ impl Membership {
         }
     }
 
-    /// Postpones all accusations if this node runs late.
+    /// Postpones suspecting members and declaring them dead, if this node handles its deadlines late.
     pub(super) fn notice_lateness(&mut self, now: Timestamp) {
         if self.sparse.is_some() && !self.is_listening() && now.since(self.next_deadline()) >= LATE {
             let limit = self.next_accusation().min(now) + MAX_ACCUSATION_DELAY;
@@ -172,7 +174,7 @@ impl Membership {
         }
     }
 
-    /// Passes changes on, at most once per [`SEND_INTERVAL`].
+    /// Passes the changes of members on to the neighbours, at most once per [`SEND_INTERVAL`].
     pub(super) fn send_changes_if_due(&mut self, now: Timestamp) {
         if self.sparse.as_ref().is_some_and(|sparse| sparse.next_deadline() <= now) {
             self.send_changes(now);
@@ -221,7 +223,8 @@ impl Membership {
         self.send_exchange(from, &ended, false);
     }
 
-    /// Whether an entry can change anything. In a large swarm most can't, because each arrives once from each neighbour.
+    /// Whether a received entry can change this node's list of members. In a large swarm most entries can't, because
+    /// each arrives once from each neighbour.
     pub(super) fn is_news(&self, entry: &Entry) -> bool {
         self.sparse.is_none()
             || self.member(entry.identity.node).is_none_or(|known| {

@@ -24,8 +24,8 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
-/// How long a neighbour has no link before the witnesses are asked, and the time between two such requests. Two
-/// responses may be lost within [`LINK_LIMIT`].
+/// How long a neighbour has no link before this node asks its witnesses whether they reach that neighbour, and the time
+/// between two of those requests. Two responses may be lost within [`LINK_LIMIT`].
 const ASK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The state of this node's requests to *witnesses* in a large swarm: linked members that it asks whether they can
@@ -82,8 +82,8 @@ impl Membership {
         }
     }
 
-    /// The members to ask about now, in a small swarm. Each member without a link is accused unless a witness responds
-    /// in time.
+    /// The members of a small swarm about which this node should now ask its witnesses. Each member without a link
+    /// becomes suspect unless a witness reports in time that it reaches the member.
     fn unreached_members(&mut self, now: Timestamp) -> Vec<NodeId> {
         let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
         self.suspect_at.retain(|node, _| unlinked.contains(node));
@@ -100,7 +100,8 @@ impl Membership {
         if is_due { unreached } else { Vec::new() }
     }
 
-    /// The neighbours to ask about now, in a large swarm.
+    /// The neighbours in a large swarm about which this node should now ask its witnesses, because it has no link with
+    /// them.
     fn unreached_neighbours(&mut self, now: Timestamp) -> Vec<NodeId> {
         let Some(sparse) = &mut self.sparse else { return Vec::new() };
         let state = |node: &NodeId| self.records.get(node).map(|record| record.member.state);

@@ -3,9 +3,9 @@
 //! **Problem.** libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split
 //! would stay split.
 //!
-//! **Method.** The book has a *dial request* for each node or address, until the request is withdrawn or expires. A
-//! request is idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter. Requests
-//! have four sources:
+//! **Method.** The address book has a *dial request* for each node or address, until the request is withdrawn or
+//! expires. A request is idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter.
+//! Requests have four sources:
 //!
 //! - A *kept* node is a member with which this process always wants a link.
 //! - A *wanted* node is one that a caller needs now. It is dialled for ten seconds.
@@ -13,8 +13,8 @@
 //! - An address from a user is idle while the node that responded there is linked. When that node is gone, another one
 //!   may respond. A host name is resolved, and each of its addresses gets a request of its own.
 //!
-//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only when they are
-//! wanted. As long as any member is linked, hints and addresses from a user don't bring their links back.
+//! In a large swarm, most members are *spare*: the address book knows their addresses, and dials them only when they
+//! are wanted. As long as any member is linked, hints and addresses from a user don't bring their links back.
 //!
 //! If two nodes dialled each other at the same time, they would have to drop one connection. So the one with the
 //! smaller id dials at once, and the other one a little later. This only saves work: if both dial, authentication keeps
@@ -36,7 +36,7 @@ use roundtable_core::id::NodeId;
 
 /// The backoff after the first failed dial. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// Maximum backoff for a node or address that was requested or reachable recently.
+/// The maximum backoff between dials of a node or address that was recently requested or reachable.
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How slowly the backoff for a kept node grows. After a time `t` without a link it is `t / 30`, so it exceeds
 /// [`MAX_BACKOFF`] after a minute.
@@ -67,11 +67,11 @@ const SLOW_DIAL_FACTOR: usize = 4;
 const SECOND_LINK_LIMIT: Duration = Duration::from_millis(200);
 /// Maximum number of dial requests.
 const MAX_REQUESTS: usize = 4096;
-/// Maximum number of nodes known from discovery, so that a flood of them leaves room for other requests.
+/// Maximum number of nodes known from discovery, so that a flood of them leaves room for other dial requests.
 const MAX_HINTED: usize = 1024;
 /// How long the dials of a discovered node fail before the user is told. Meanwhile, that node may dial this one.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
-/// Maximum number of unreached nodes that the user learns of.
+/// The maximum number of discovered but unreachable nodes that are reported to the user.
 const MAX_UNREACHED: usize = 3;
 /// Maximum number of addresses per request.
 const MAX_ADDRESSES: usize = 16;
@@ -175,7 +175,7 @@ impl DialRequest {
         self.is_requested(now) || !self.hints.is_empty()
     }
 
-    /// Whether a user or the swarm requests it; otherwise it is known only from discovery.
+    /// Whether a user or the swarm has requested the target. Otherwise, it is known only from discovery.
     fn is_requested(&self, now: Instant) -> bool {
         self.kept || self.wanted_until.is_some_and(|until| now < until)
     }
@@ -210,7 +210,7 @@ impl AddressBook {
         }
     }
 
-    /// The book of a client: it dials addresses from a user only while no member is linked.
+    /// The address book of a client: it dials addresses from a user only while no member is linked.
     pub(crate) fn of_client(us: NodeId, seed: u64) -> Self {
         Self { one_is_enough: true, ..Self::new(us, seed) }
     }
@@ -315,7 +315,7 @@ impl AddressBook {
         }
     }
 
-    /// Ends [`dial`](Self::dial).
+    /// Stops dialling an address that was given to [`dial`](Self::dial).
     pub(crate) fn undial(&mut self, address: &Multiaddr) {
         self.requests.remove(&DialTarget::Address(address.clone()));
         self.requests.retain(|_, request| request.name.as_ref() != Some(address));
@@ -358,13 +358,13 @@ impl AddressBook {
         })
     }
 
-    /// The given addresses at which another node has responded, each with the last such node.
+    /// The addresses that a user gave and at which another node has responded, each with the node that responded last.
     pub(crate) fn reached(&self) -> impl Iterator<Item = (&Multiaddr, NodeId)> {
         let answered = self.given().filter_map(|(address, request)| Some((address, request.last_node?)));
         answered.filter(|(_, node)| *node != self.us)
     }
 
-    /// An address from a user, if all of them lead to this process.
+    /// One of the addresses that a user gave, if all of them lead to this process itself.
     pub(crate) fn only_own_address(&self) -> Option<Multiaddr> {
         let is_us = |request: &DialRequest| request.last_node == Some(self.us);
         let own = self.given().filter(|(_, request)| is_us(request));
@@ -698,7 +698,7 @@ impl AddressBook {
         if self.us < node { now } else { now + LARGER_ID_DELAY }
     }
 
-    /// The request for a target; `None` if the book is full, or the target is this process.
+    /// The request for a target; `None` if the address book is full, or the target is this process.
     fn request(&mut self, target: DialTarget) -> Option<&mut DialRequest> {
         let is_full = self.requests.len() >= MAX_REQUESTS && !self.requests.contains_key(&target);
         (!is_full && target != DialTarget::Node(self.us)).then(|| self.requests.entry(target).or_default())

@@ -15,7 +15,7 @@ use roundtable_core::sync::lock;
 
 /// Maximum number of given addresses that a node writes to the runtime directory.
 const MAX_REGISTERED: usize = 64;
-/// Maximum number of such addresses that a client dials for one member.
+/// The maximum number of addresses, among those given to nodes on this machine, that a client dials for one member.
 const MAX_PER_MEMBER: usize = 4;
 
 impl Net {

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::listener::long_datagram;
 
-/// Maximum number of unread events. Further ones wait in libp2p.
+/// The maximum number of unread events of multicast DNS. Further events wait in libp2p.
 const MAX_WAITING: usize = 16;
 
 /// A handle to the thread that runs libp2p's multicast DNS. Dropping the handle ends the thread.
@@ -56,7 +56,7 @@ impl Instance {
         Ok(Self { has_ipv6, addresses, events, is_broken })
     }
 
-    /// Whether libp2p has stopped listening on an interface. Only a new instance mends that.
+    /// Whether libp2p has stopped listening on an interface. Only a new instance fixes that.
     pub(crate) fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Relaxed)
     }

@@ -52,7 +52,7 @@ fn bound(ip: IpAddr) -> io::Result<UdpSocket> {
 }
 
 /// Waits until the system reports a datagram as too long, on any present or later interface. Windows does that, and
-/// libp2p then ends its discovery on that interface for good.
+/// libp2p then permanently stops its discovery on that interface.
 pub(super) async fn long_datagram(also_by_ipv6: bool) -> io::Result<()> {
     let ipv4 = by_ipv4([])?;
     let mut interfaces = IfWatcher::new()?;

@@ -40,7 +40,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The least backoff for each discovered node of another swarm. All of those respond to every query, so a crowded
 /// network gets fewer queries.
 const BACKOFF_PER_STRANGER: Duration = Duration::from_millis(200);
-/// The number of links with which a node is in a swarm that can survive a failure.
+/// The number of links that shows that a node's swarm is large enough to survive a failure.
 const ENOUGH_LINKS: usize = 2;
 /// Time between two queries of a complete swarm. A second swarm of the same name is then reported within a minute, with
 /// 10 s for the dial.

@@ -159,7 +159,7 @@ impl Registration {
         matches!(self.stage, RegisteredStage::Member(_))
     }
 
-    /// The swarm that it is a member of.
+    /// The swarm that the node is a member of, if any.
     pub fn member_of(&self) -> Option<SwarmId> {
         if let RegisteredStage::Member(swarm) = self.stage { Some(swarm) } else { None }
     }

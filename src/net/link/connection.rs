@@ -229,7 +229,7 @@ impl NetState {
         }
     }
 
-    /// A dial did not lead to a link. The book will retry.
+    /// A dial did not lead to a link. The address book will retry.
     pub(crate) fn failed(&self, target: &DialTarget, failure: DialFailure) {
         if failure.is_stranger() {
             lock(&self.rejections).note_refusal(Instant::now());

@@ -707,7 +707,7 @@ impl NodeDirectory {
         }
     }
 
-    /// Handles an event before the core does.
+    /// Handles an event before `Protocol` does.
     pub(super) fn note(&mut self, event: &Event) {
         match event {
             Event::Persisted(_) => self.submit(),

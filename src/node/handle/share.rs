@@ -1,6 +1,6 @@
 //! Waits until a node has its replicas, and until every partition of its swarm has its own.
 //!
-//! Both look through the node's own client, as `roundtable members` does: the core knows nothing of them.
+//! Both look through the node's own client, as `roundtable members` does: `Protocol` knows nothing of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

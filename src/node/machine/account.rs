@@ -76,7 +76,7 @@ pub(crate) fn without_tests(mut nodes: Vec<Registration>, apart: Option<&Path>) 
     nodes
 }
 
-/// Whether a directory has the data of a namesake from before the swarm that this node has begun here.
+/// Whether a directory has the data of an earlier swarm with the same name as the swarm that this node has begun here.
 fn precedes(kept: &DataDirInfo, node: &Registration) -> bool {
     let on_disk = node.member_of().filter(|swarm| !swarm.seems_in_memory());
     let is_earlier = kept.swarm.is_some_and(|kept| on_disk.is_none_or(|swarm| kept.date() < swarm.date()));

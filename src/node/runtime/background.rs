@@ -1,4 +1,4 @@
-//! Threads for the core's long computations.
+//! Threads for the long computations of `Protocol`.
 
 use tokio::sync::Semaphore;
 
@@ -19,7 +19,7 @@ pub(crate) fn slice_config() -> SliceConfig {
 fn spawn(work: Box<dyn FnOnce() + Send>) {
     tokio::spawn(boxed(async {
         let _permit = RUNNING.acquire().await;
-        // The core notices a panic by the missing result.
+        // `Protocol` notices a panic by the missing result.
         drop(spawn_blocking(work).await);
     }));
 }

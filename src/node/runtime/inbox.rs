@@ -1,4 +1,5 @@
-//! The queue into a node's core: requests, messages, and links that came up or went down.
+//! The queue into a node's *protocol task*, which owns its `Protocol`: requests, messages, and links that came up or
+//! went down.
 //!
 //! Frames are decoded on the tasks of their links and queued here, bounded in number and bytes. Requests about blocks,
 //! jobs, channels, shards and invitations don't enter the queue: [`Services`] answers them directly.
@@ -26,9 +27,9 @@ use roundtable_protocol::WarningLimiter;
 use roundtable_state_machine::MAX_DEADLINE;
 use roundtable_wire::{Message, Refusal, Renewed, Request, Response, SwarmConflict};
 
-/// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
+/// The most inputs queued for the protocol task, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
-/// The most bytes of peers' encoded requests queued for the core, per node. Beyond it, requests are refused.
+/// The most bytes of peers' encoded requests queued for the protocol task, per node. Beyond it, requests are refused.
 pub(crate) const MAX_QUEUED_REQUEST_BYTES: usize = 32 << 20;
 /// The most bytes of queued messages, which are dropped beyond it. A separate limit, so that a flood of requests does not stop
 /// consensus.
@@ -40,10 +41,11 @@ pub(crate) const MAX_QUEUED_LOCAL_BYTES: u32 = 32 << 20;
 const QUEUED_SHARE: u64 = 8;
 /// Least size of each of these two queues, so that the longest message always fits.
 const MIN_QUEUED_BYTES: usize = 2 * MAX_MESSAGE_BYTES;
-/// The most time that a request may have waited for the core. Half of what the sessions allow, see [`MAX_DEADLINE`].
+/// The most time that a request may have waited for the protocol task. Half of what the sessions allow, see
+/// [`MAX_DEADLINE`].
 pub(crate) const MAX_HELD: Duration = Duration::from_secs(MAX_DEADLINE.as_secs() / 2);
 
-/// An input of the core.
+/// An input of the protocol task.
 #[derive(Debug)]
 pub(crate) enum Input {
     /// A message from a linked peer.
@@ -125,7 +127,7 @@ impl Requester for Respond {
     }
 }
 
-/// Counts the requests that a node refuses as overloaded outside its core.
+/// Counts the requests that a node refuses as overloaded outside its protocol task.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(AtomicU64);
 
@@ -177,14 +179,14 @@ impl RenewalBatch {
     }
 }
 
-/// Changes of the links with nodes since the core last checked: at most one entry per node, however often its link
-/// changed. The core doesn't need to know the clients.
+/// Changes of the links with nodes since the protocol task last checked: at most one entry per node, however often its
+/// link changed. The protocol task doesn't need to know the clients.
 #[derive(Debug, Default)]
 pub(crate) struct LinkChanges(Mutex<VecMap<NodeId, LinkChange>>);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct LinkChange {
-    /// The link that the core knows is gone.
+    /// The link that the protocol task knows is gone.
     pub(crate) down: bool,
     /// There is a (new) link, of this level.
     pub(crate) up: Option<Level>,
@@ -253,7 +255,7 @@ impl LastIteration {
     }
 }
 
-/// Creates the queue into the core of a node with this memory limit.
+/// Creates the queue into the protocol task of a node with this memory limit.
 pub(crate) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox) {
     let share = usize::try_from(memory_limit / QUEUED_SHARE).unwrap_or(usize::MAX).max(MIN_QUEUED_BYTES);
     let (sender, receiver) = mpsc::channel(MAX_QUEUED_INPUTS);

@@ -1,7 +1,7 @@
-//! The task that owns a node's [`Protocol`] and does its I/O.
+//! The *protocol task*, which owns a node's [`Protocol`] and does its I/O.
 //!
-//! In each iteration, it takes everything that has arrived in its `inbox`, lets the core handle it, and carries out the
-//! core's outputs. Operations that wait run in tasks of their own.
+//! In each iteration, it takes everything that has arrived in its `inbox`, lets `Protocol` handle it, and carries out
+//! the outputs. Operations that wait run in tasks of their own.
 //!
 //! **A disk that does not keep up** first makes the node wait: it takes no inputs for a moment. If the disk accepts
 //! nothing for longer, the node behaves as with a full disk: it handles what needs no disk (reads, heartbeats), and
@@ -66,7 +66,7 @@ use roundtable_wire::{
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The resolution of tokio's timers.
 const TIMER_STEP: Duration = Duration::from_millis(1);
-/// The most inputs handled before the core's outputs are carried out.
+/// The most inputs handled before the outputs of `Protocol` are carried out.
 const MAX_INPUTS_AT_ONCE: usize = 1024;
 /// The most members that are dialled back at the same time, per node.
 const MAX_DIAL_BACKS: usize = 4;
@@ -127,7 +127,7 @@ enum WakeReason {
     Links,
 }
 
-/// A request that the core has not answered yet.
+/// A request that has no response from `Protocol` yet.
 struct PendingRequest {
     respond: Respond,
     counted: Option<Counted>,
@@ -255,7 +255,7 @@ impl Runtime {
         let mut inputs = Vec::with_capacity(MAX_INPUTS_AT_ONCE);
         let mut timer = TaskTimer::new(self.clock.now());
         loop {
-            // Before the core decides whether it may go, and again for what it has decided.
+            // Before `Protocol` decides whether the node may go, and again for what it has decided.
             self.tend_pools();
             self.carry_out()?;
             self.tend_pools();
@@ -266,7 +266,7 @@ impl Runtime {
             let was_stalled = self.disk.is_stalled();
             let takes_in = self.disk.look(can_accept, now);
             self.protocol.set_stalled(self.disk.is_stalled());
-            // If the disk has just stalled or recovered, the core has outputs: don't wait.
+            // If the disk has just stalled or recovered, `Protocol` has outputs: don't wait.
             let wants = wants || was_stalled != self.disk.is_stalled();
             let wait = if wants { Duration::ZERO } else { wait.min(self.disk.timeout().unwrap_or(wait)) };
             timer.set(now, wait);
@@ -368,7 +368,7 @@ impl Runtime {
         now
     }
 
-    /// Tells the core which links came up, and returns those that broke and were not replaced.
+    /// Tells `Protocol` which links came up, and returns those that broke and were not replaced.
     fn handle_links(&mut self) -> Vec<NodeId> {
         let mut broken = Vec::new();
         for (node, change) in self.inbox.links.take() {
@@ -529,7 +529,7 @@ impl Runtime {
         self.protocol.request(request_id, request, now);
     }
 
-    /// Carries out the core's outputs. An error says why the disk failed.
+    /// Carries out the outputs of `Protocol`. An error says why the disk failed.
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
         if let Some(swarm) = self.protocol.serving() {

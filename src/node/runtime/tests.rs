@@ -24,7 +24,7 @@ fn services() -> Arc<Services> {
     Services::new(roundtable_storage::BlockStore::new(location, 0)).0
 }
 
-/// A queue into the core, without a worker for jobs.
+/// A queue into the protocol task, without a worker for jobs.
 fn inlet() -> (Inlet, Inbox) {
     inbox::inlet(services(), u64::MAX)
 }

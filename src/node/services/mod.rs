@@ -1,8 +1,8 @@
 //! What a member serves beside its partitions: blocks, jobs, channels, shards and invitations.
 //!
-//! Requests for these services don't enter the core's queue, so consensus never waits for them. Each service bounds its
-//! own work. Those that ask other members use a client, so tests run them without a node. The callers' side of each
-//! module has the same name in `roundtable-client`.
+//! Requests for these services don't enter the queue of the protocol task, so consensus never waits for them. Each
+//! service bounds its own work. Those that ask other members use a client, so tests run them without a node. The
+//! callers' side of each module has the same name in `roundtable-client`.
 
 mod channels;
 mod datasets;

@@ -44,7 +44,7 @@ const OTHERS_INTERVAL: Duration = Duration::from_secs(30);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without an answer, the node reports what it waits for.
 const SILENCE: Duration = Duration::from_secs(5);
-/// The most namesakes that a node warns of, and the most swarms that it has passed over.
+/// The most swarms of the same name that a node warns of, and the most swarms that it has passed over.
 const MAX_WARNINGS: usize = 64;
 
 /// A node's view of the other nodes on its machine, and its registration for them.
@@ -251,7 +251,7 @@ impl crate::Node {
     }
 }
 
-/// Warns of each namesake of the swarm `ours` once.
+/// Warns once of each other swarm that has the same name as the swarm `ours`.
 fn warn_of_namesakes(nodes: &[Registration], ours: SwarmId, warned_of: &mut BTreeSet<[SwarmId; 2]>) {
     for pair in namesakes(nodes) {
         let mut swarms = [pair.made_up.0, pair.other.0];

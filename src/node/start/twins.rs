@@ -32,7 +32,7 @@ const MAX_SUSPECTS: usize = 8;
 /// After so many checks, the node forgets the addresses without a twin, and listens anew.
 const CHECKS_PER_ROUND: usize = 30;
 
-/// Reports twins to the core, for as long as they run.
+/// Reports twins to `Protocol`, for as long as they run.
 pub(crate) async fn watch(rpc: NodeRpc, swarm: String, has_mdns: bool) {
     let mut twins = BTreeSet::new();
     sleep(CHECK_INTERVAL).await;

@@ -51,7 +51,7 @@ impl Protocol {
         }
     }
 
-    /// The answer to [`Output::AskForOrigin`], from a node at `host`.
+    /// Handles the response to [`Output::AskForOrigin`], from a node at `host`.
     pub fn note_origin(&mut self, theirs: SwarmId, is_copy: bool, host: Option<IpAddr>, now: Timestamp) {
         let Some(relation) = self.same_name.relations.get_mut(&theirs) else { return };
         let waiting = match *relation {
@@ -96,8 +96,8 @@ impl Protocol {
         self.same_name.relations.get(&theirs) != Some(&Relation::Unrelated)
     }
 
-    /// If this node is cut off, tells a peer that is no member, as a report of a swarm without members. That must precede
-    /// the first hello, at which a new node would join.
+    /// If this node is cut off from its swarm, tells that to a peer that is not a member, by reporting a swarm without
+    /// members. The report must precede the first hello, at which a new node would join.
     pub(crate) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         if !swarm.members().knows(to) && self.is_cut_off(now) {

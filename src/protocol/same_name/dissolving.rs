@@ -17,7 +17,7 @@ use roundtable_wire::{Member as _, Message};
 const ATTEMPT_RETRY: Duration = Duration::from_secs(2);
 /// Time after which an attempt without a result is given up.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Age at which seals of an unfinished attempt are broken.
+/// The age at which a node removes the seals that an unfinished attempt to dissolve has left on the partitions.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a node seals the partitions of its swarm, so that they accept no writes.
@@ -31,7 +31,7 @@ pub enum SealPurpose {
 }
 
 impl Protocol {
-    /// An attempt to dissolve this swarm has ended. `sealed`: every partition is sealed for good.
+    /// Handles the end of an attempt to dissolve this swarm. `sealed`: every partition is permanently sealed.
     pub fn attempt_ended(&mut self, from: SwarmId, into: SwarmId, sealed: bool, now: Timestamp) {
         if self.swarm_id() != Some(from) {
             return;
@@ -44,7 +44,8 @@ impl Protocol {
         }
     }
 
-    /// The swarm is known to hold keys: others of the same name dissolve into it, not the reverse.
+    /// Notes that the swarm holds keys, so it never dissolves. Empty swarms with the same name dissolve into it
+    /// instead.
     pub fn holds_data(&mut self) {
         if std::mem::replace(&mut self.empty, false) {
             self.say_hello();
@@ -105,7 +106,8 @@ impl Protocol {
         }
     }
 
-    /// Breaks old seals that no attempt will take over, because there is no swarm to dissolve into.
+    /// Removes old seals from the partitions if no new attempt will take them over, because there is no swarm to
+    /// dissolve into.
     pub(super) fn look_for_seals(&mut self, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         let Some(into) = swarm.sealed().filter(|_| self.swarm_to_give_way_to().is_none()) else {
@@ -133,7 +135,8 @@ impl Protocol {
         }
     }
 
-    /// Gives up the swarm, and tells the linked members: not all are linked with the one that sealed it.
+    /// Gives up the dissolved swarm, and tells the linked members, because not all of them are linked with the node
+    /// that sealed it.
     fn dissolve(&mut self, into: SwarmId, now: Timestamp) {
         let Some(from) = self.swarm_id() else { return };
         for to in self.linked_members(from) {

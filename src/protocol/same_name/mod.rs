@@ -5,9 +5,9 @@
 //! while its swarm may still serve splits the writes, and gives a lock two holders.
 //!
 //! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all
-//! other members have left for good. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the node
-//! is not ready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks: see
-//! `rivals`.
+//! other members have left permanently. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the
+//! node is not ready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks:
+//! see `rivals`.
 //!
 //! | a node meets | who prevails | members | clients | rules |
 //! |---|---|---|---|---|
@@ -57,7 +57,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::SwarmConflict;
 
-/// The most swarms to remember, for dissolved and for reported ones each.
+/// The most dissolved swarms that a node remembers, and the most second swarms that it remembers having reported.
 const MAX_SWARMS: usize = 64;
 
 /// What a node knows about other swarms that have the same name as its own swarm.
@@ -102,7 +102,7 @@ impl SameName {
         self.rivals.link_up(node);
     }
 
-    /// A peer has said hello, perhaps from another swarm.
+    /// Notes that a peer has sent a hello, which may be from another swarm.
     pub(super) fn note_hello(&mut self) {
         self.only_swarm = None;
     }
@@ -112,7 +112,7 @@ impl SameName {
         self.dissolved.get(&swarm).copied()
     }
 
-    /// The node has given up its swarm: forgets what was true only of that swarm.
+    /// Forgets what was true only of the node's swarm, because the node has given that swarm up.
     pub(super) fn forget_own_swarm(&mut self, now: Timestamp) {
         self.relations.clear();
         self.sealed_since = None;
@@ -121,7 +121,7 @@ impl SameName {
 }
 
 impl Protocol {
-    /// The checks that repeat with each round of hellos.
+    /// Runs the checks for other swarms with the same name. Call it with each round of hellos.
     pub(super) fn look_at_other_swarms(&mut self, now: Timestamp) {
         self.ask_for_descents();
         self.look_for_copies(now);

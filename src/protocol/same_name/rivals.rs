@@ -20,7 +20,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_wire::conflicts::{refusal, warning};
 use roundtable_wire::{ConflictKind, MAX_RIVALS, Member as _, Request, SwarmConflict};
 
-/// How long a rival is remembered after a report. Reports repeat with each hello.
+/// How long a conflicting swarm or twin is remembered after a report of it. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
 /// How long a refused connection counts: longer than the longest backoff between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
@@ -61,7 +61,7 @@ impl KnownConflicts {
         is_news
     }
 
-    /// The latest evidence shows that this node's swarm is the wrong one.
+    /// Marks the latest evidence as proof that clients should not use this node's swarm.
     pub(super) fn mark_decisive(&mut self) {
         if let Some(latest) = self.0.last_mut() {
             latest.is_decisive = true;
@@ -103,7 +103,8 @@ impl Protocol {
         rivals
     }
 
-    /// Why the node refuses a request because it is the wrong one, if it does.
+    /// The reason for refusing a write because this node has given way to a twin or another swarm. `None`: the request
+    /// may be served.
     pub(crate) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
         let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
         let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
@@ -113,7 +114,7 @@ impl Protocol {
         (is_ours && operation.is_change_by_client()).then(|| refusal(&rival, |node| self.name_of(node)))
     }
 
-    /// The node had given way to this twin before its restart.
+    /// Restores, after a restart, that this node has given way to a twin: a second process with its id.
     pub fn resume_twin(&mut self, twin: Option<SwarmConflict>, now: Timestamp) {
         self.same_name.given_way_to = twin;
         if let Some(twin) = twin {
@@ -140,7 +141,8 @@ impl Protocol {
         }
     }
 
-    /// Notes a rival. `peer`: a connection with this node was refused because of it.
+    /// Records a conflict with another swarm or a twin. If the conflict caused a refused connection, `peer` is the node
+    /// at its other end.
     pub fn note_rival(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage
             && rival.kind == ConflictKind::NewerSecret
@@ -161,7 +163,7 @@ impl Protocol {
         }
     }
 
-    /// A node for people: its name if that is known, and the end of its id.
+    /// Describes a node for people: its name if that is known, and the end of its id.
     fn name_of(&self, node: NodeId) -> String {
         let name = self.names().into_iter().find(|(named, _)| *named == node);
         format!("{}..{}", name.map_or_default(|(_, name)| String::from(name)), node.short())

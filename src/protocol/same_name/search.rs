@@ -32,14 +32,14 @@ use roundtable_wire::{Hello, SwarmState};
 /// How long a node without a swarm waits for a linked peer's hello before it ignores the peer: long enough for a slow
 /// machine, and for a second hello if the first one is lost.
 const HELLO_GRACE: Duration = Duration::from_secs(10);
-/// How long a node creates no swarm after a node answered but didn't let it in. It dials again meanwhile.
+/// How long a node creates no swarm after another node responded but didn't let it in. It dials again meanwhile.
 const BUSY_GRACE: Duration = Duration::from_secs(20);
 /// How long a handshake with authentication may take. Only a lost report of its end takes longer.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(60);
 /// How long nodes that haven't proved that they know the secret can prevent the creation of a swarm: on a network, any
 /// process can pretend to be a node that hangs.
 const UNPROVEN_LIMIT: Duration = Duration::from_secs(60);
-/// The most nodes to remember that didn't let this one in, and the most handshakes.
+/// The most nodes that this node remembers as having refused to let it in, and the most handshakes that it tracks.
 const MAX_BUSY: usize = 64;
 /// Meeting new nodes delays the creation of a swarm by this many discovery windows at most.
 const MAX_WINDOWS: u32 = 10;
@@ -127,14 +127,14 @@ impl SwarmSearch {
         }
     }
 
-    /// The search of a node with this rule.
+    /// Starts a search, in which `creation` decides whether the node may create a swarm.
     pub(crate) fn by_rule(me: NodeId, creation: Creation, window: Duration, now: Timestamp) -> Self {
         let expected = if let Creation::Expecting(nodes) = creation { Some((nodes, 0)) } else { None };
         Self { expected, ..Self::new(me, creation == Creation::Free, window, now) }
     }
 
-    /// Counts the new nodes, if this one expects some; call it before [`decide`](Self::decide). If their number has
-    /// changed, returns it with the expected one.
+    /// Counts the linked nodes without a swarm, if this node waits for some. Call it before [`decide`](Self::decide).
+    /// If the count has changed, returns it together with the expected number.
     pub(crate) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
         let (expected, before) = self.expected?;
         let hellos = self.peers.values().filter_map(|(_, hello)| hello.as_ref());
@@ -164,7 +164,8 @@ impl SwarmSearch {
         self.expected = None;
     }
 
-    /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
+    /// Notes that `node` has accepted this node's connection. A link follows, or a call of
+    /// [`not_linked`](Self::not_linked).
     pub(crate) fn answered(&mut self, node: NodeId, now: Timestamp) {
         // Another connection may have become a link.
         if !self.peers.contains_key(&node) && self.answered.len() < MAX_BUSY {
@@ -172,12 +173,12 @@ impl SwarmSearch {
         }
     }
 
-    /// The connection to a node did not become a link.
+    /// Notes that the connection to `node` did not become a link.
     pub(crate) fn not_linked(&mut self, node: NodeId) {
         self.answered.remove(&node);
     }
 
-    /// A node answered, but didn't let this node in. Returns whether to report it.
+    /// Notes that a node responded, but didn't let this node in. Returns whether to report that to the user.
     pub(crate) fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp) -> bool {
         self.busy.retain(|_, until| now < *until);
         // Another connection may have become a link.
@@ -190,8 +191,8 @@ impl SwarmSearch {
         is_again && !std::mem::replace(&mut self.reported_busy, true)
     }
 
-    /// A new peer. On a slow machine, others may follow much later than the first: the smallest of them all is to
-    /// create the swarm.
+    /// Notes a new peer, and extends the search. On a slow machine, other peers may follow much later than the first,
+    /// and the node with the smallest id of them all should create the swarm.
     pub(crate) fn peer_up(&mut self, node: NodeId, now: Timestamp) {
         self.peers.insert(node, (now, None));
         self.busy.remove(&node);
@@ -248,7 +249,8 @@ impl SwarmSearch {
         }
     }
 
-    /// The best swarm among those met, and the peer that is in it. Nodes with the same view choose the same.
+    /// The best swarm among those that this node has met, and a peer that is in it. Nodes that have met the same swarms
+    /// choose the same one.
     fn swarm_to_join(&self, now: Timestamp) -> Option<(NodeId, SearchDecision)> {
         self.peers
             .iter()

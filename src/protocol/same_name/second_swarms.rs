@@ -37,7 +37,7 @@ impl SwarmSize {
         if count == 0 { Self::CutOff } else { Self::Members(count) }
     }
 
-    /// The members that count for its rank, and the number for a [`Message::OtherSwarm`].
+    /// The number of members by which the swarm is ranked, which is also the number in a [`Message::OtherSwarm`].
     pub(super) fn count(self) -> u32 {
         match self {
             Self::Members(count) => count,
@@ -55,7 +55,7 @@ pub(crate) struct SwarmReport {
     pub(crate) host: Option<IpAddr>,
 }
 
-/// Of two swarms, the one with the lower rank prevails.
+/// The sort key that decides a conflict between two swarms: the one with the lower key prevails.
 fn rank(swarm: SwarmId, size: u32) -> impl Ord {
     (Reverse(size), swarm.date(), swarm)
 }
@@ -66,7 +66,7 @@ fn is_wrong((ours, our_size): (SwarmId, u32), (theirs, their_size): (SwarmId, u3
 }
 
 impl Protocol {
-    /// This swarm and a linked one both hold data. Reports that once.
+    /// Reports, once, that this swarm and a linked one both hold data, and so stay separate.
     pub(super) fn stay_apart(&mut self, ours: SwarmId, theirs: SwarmId, now: Timestamp) {
         let reported = &mut self.same_name.reported_apart;
         if reported.contains(&theirs) {

@@ -1,9 +1,9 @@
 //! Decides which swarm the user means by `--join`. Discovery may find other swarms with the same name, and must not
 //! overrule the user's choice.
 //!
-//! A ticket *binds* a new node to the ticket's swarm, and to the swarms that *continue* it: its restored copies, and
-//! swarms that it has dissolved into. If another swarm can't tell whether it continues the ticket's swarm, the node
-//! decides by addresses and by its secret, as it does without a ticket.
+//! A ticket *binds* a new node to the ticket's swarm, and to its *successors*, the swarms that continue it: its
+//! restored copies, and swarms that it has dissolved into. If another swarm can't tell whether it continues the
+//! ticket's swarm, the node decides by addresses and by its secret, as it does without a ticket.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,9 +14,10 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::Ancestry;
 
-/// A secret identifies a swarm, too. So after this time, a node with one stops waiting for an address that may be outdated.
+/// After this time, a node that has a secret stops waiting for a given address, which may be outdated. The secret
+/// identifies the swarm too.
 const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
-/// The most nodes to remember, and the most swarms.
+/// The most nodes, and the most swarms, that a node remembers as named by the user.
 const MAX_SEEDS: usize = 1024;
 
 /// The nodes and swarms that the user has told this node to join. By default there are none, and the node may join any
@@ -37,13 +38,13 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// For a node that was given addresses, or tickets of these swarms.
+    /// The seeds of a node that was told to join some addresses, or was given tickets of these swarms.
     pub fn given(swarms: BTreeSet<SwarmId>, has_secret: bool, now: Timestamp) -> Self {
         let binding_until = if has_secret { now + SECRET_SUFFICES_AFTER } else { Timestamp::NEVER };
         Self { nodes: BTreeSet::new(), swarms, binding_until, ..Self::default() }
     }
 
-    /// The same for a node that must enter one of these swarms, or one that continues them.
+    /// Restricts the node to joining one of these swarms, or a successor of one.
     pub fn bound_to(self, bound_to: BTreeSet<SwarmId>) -> Self {
         Self { bound_to, ..self }
     }
@@ -96,7 +97,8 @@ impl Seeds {
 }
 
 impl Protocol {
-    /// While the node has no swarm, asks the linked swarms that its tickets don't name where they come from.
+    /// While the node has no swarm, asks each linked swarm that its tickets don't name whether it is a successor of a
+    /// ticket's swarm.
     pub(crate) fn ask_for_descents(&mut self) {
         let Stage::Searching(search) = &self.stage else { return };
         let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
@@ -111,7 +113,7 @@ impl Protocol {
         }
     }
 
-    /// The response to [`Output::AskForDescent`].
+    /// Handles the response to [`Output::AskForDescent`].
     pub fn note_descent(&mut self, found: SwarmId, descent: Ancestry) {
         let Stage::Searching(search) = &mut self.stage else { return };
         self.config.seeds.note_descent(found, descent);

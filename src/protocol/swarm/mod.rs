@@ -236,7 +236,7 @@ impl JoinedMember {
         self.raise_to_floor(now);
     }
 
-    /// All batches up to this one are on the disk.
+    /// Notes that all batches of writes up to this one are on the disk.
     pub(crate) fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
         if let Some(took) = longest_sync {
             self.peers.note_sync(took, self.level(), now);
@@ -244,7 +244,7 @@ impl JoinedMember {
         self.driver.persisted(batch, now);
     }
 
-    /// A large snapshot is on the disk.
+    /// Notes that the large snapshot with this id is on the disk.
     pub(crate) fn saved(&mut self, id: u64, now: Timestamp) {
         self.driver.saved(id, now);
     }
@@ -271,12 +271,12 @@ impl JoinedMember {
         self.driver.issued()
     }
 
-    /// A member knows that a partition has issued this version or token.
+    /// Notes a version or fencing token that another member knows a partition to have issued.
     pub(crate) fn note_issued(&mut self, highest: Version) {
         self.driver.note_issued(highest);
     }
 
-    /// The store needs a snapshot of a partition.
+    /// Requests a snapshot of a partition, which the store needs in order to truncate its log.
     pub(crate) fn persist_snapshot(&mut self, partition: PartitionId) {
         self.driver.persist_snapshot(partition);
     }
@@ -317,7 +317,7 @@ impl JoinedMember {
         self.peers.exchanges_pings(node)
     }
 
-    /// A message from a linked member. One about another swarm is dropped.
+    /// Handles a message from a linked member. A message about another swarm is dropped.
     pub(crate) fn receive(&mut self, from: NodeId, message: Message, now: Timestamp) {
         match message {
             Message::Gossip { swarm, bytes } if swarm == self.id => self.gossip(from, &bytes, now),
@@ -689,7 +689,7 @@ impl JoinedMember {
         }
     }
 
-    /// This node's replicas.
+    /// The status of each Raft group in which this node has a replica.
     fn groups(&self) -> impl Iterator<Item = GroupStatus> {
         self.leaders.partition_ids().filter_map(|partition| self.driver.group(partition))
     }

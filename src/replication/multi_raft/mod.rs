@@ -36,7 +36,7 @@ const SAVE_COMMITS: Duration = Duration::from_secs(5);
 /// this or more, for its sync.
 const SHRUNK_BYTES_PER_BEAT: usize = 1024 * 1024;
 
-/// All Raft groups of a node, without I/O, clock or hidden randomness.
+/// All Raft groups of a node, without I/O, clock or hidden randomness. Comments and fields call it the *driver*.
 ///
 /// Call any of the inputs, then [`MultiRaft::poll_output`] until it returns `None`; call
 /// [`MultiRaft::handle_deadline`] when [`MultiRaft::next_deadline`] has come.

@@ -1,4 +1,4 @@
-//! What a leader does for a cache. `node/sim/workloads/caches` has the real client beside it.
+//! What a leader does for a cache. `src/sim/workloads/caches` tests it with the real client.
 
 use super::sim::{Sim, ms};
 use super::{P, cluster};

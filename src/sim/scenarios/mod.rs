@@ -1,4 +1,4 @@
-//! Stories that each have a swarm and a property of their own. Those with a fixed course are in `node/tests`.
+//! Stories that each have a swarm and a property of their own. Those with a fixed course are in `src/sim/tests`.
 //!
 //! - `absences`: one member dies, boots late or hangs;
 //! - `accidents`: nodes are destroyed in the middle of a change;

@@ -234,7 +234,7 @@ impl Disk {
 }
 
 impl World {
-    /// Carries out an output of a core that concerns its disk.
+    /// Carries out an output of a node's `Protocol` that concerns its disk.
     pub(crate) fn keep(&mut self, node: NodeId, output: Output) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };

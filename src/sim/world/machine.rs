@@ -1,5 +1,5 @@
-//! A simulated machine: a node's core, its clock, its disk, and the requests that it forwards. It does for the core
-//! what `node::runtime` does in a real node, without tasks.
+//! A simulated machine: a node's `Protocol`, its clock, its disk, and the requests that it forwards. It does for
+//! `Protocol` what `node::runtime` does in a real node, without tasks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -59,7 +59,7 @@ pub(crate) struct Machine {
     pub(crate) lowest: Level,
     /// `None`: the node keeps nothing across a restart.
     pub(crate) disk: Option<Disk>,
-    /// When the core must be called next, in world time.
+    /// When the node's `Protocol` must be called next, in world time.
     pub(crate) due: Timestamp,
     /// Whether the disk keeps up, and whether the node takes inputs meanwhile.
     pub(crate) stall_detector: StallDetector,
@@ -147,7 +147,7 @@ impl Machine {
         is_input && self.is_up() && !(self.takes_in && self.held.is_empty())
     }
 
-    /// Updates when the core is due next.
+    /// Updates when the node's `Protocol` is due next.
     pub(crate) fn note_due(&mut self, now: Timestamp) {
         self.due = match &self.protocol {
             Some(protocol) if !self.is_paused => {

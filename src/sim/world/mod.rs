@@ -465,7 +465,7 @@ impl World {
         }
     }
 
-    /// Calls a core, then carries out its outputs.
+    /// Calls a node's `Protocol`, then carries out its outputs.
     pub(crate) fn with(&mut self, node: NodeId, work: impl FnOnce(&mut Protocol, Timestamp)) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
@@ -807,7 +807,7 @@ impl World {
         self.schedule(FORWARD_TIMEOUT + wait, Event::ForwardTimeout { node, life, request_id });
     }
 
-    /// Carries out a core's outputs, then checks the node.
+    /// Carries out the outputs of a node's `Protocol`, then checks the node.
     pub(crate) fn drain(&mut self, node: NodeId) {
         let now = self.now;
         loop {

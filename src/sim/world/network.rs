@@ -7,7 +7,7 @@
 //! gives up the link. Single messages, but not requests, may also be lost, as in a full queue.
 //!
 //! A node may be behind a *slow* link: all that is sent to it waits in one queue, which drains at the link's bandwidth.
-//! Appends are bulk there, as in `net::bulk`: they have a third lane, and take the bandwidth that is left.
+//! Appends are bulk there, as in `net/link/bulk.rs`: they have a third lane, and take the bandwidth that is left.
 //!
 //! A node may also have a *poor* link, which is long or loses packets. As with TCP, a lost packet holds up all lanes of
 //! its direction until a repetition gets through.

@@ -157,8 +157,8 @@ impl SimulatedRpc {
         response.ok_or(RpcError::Lost("no response"))
     }
 
-    /// Asks a node's queues for pools, which the world lacks. A request to the node's core before it, and another after it,
-    /// stand for the way there and back: they meet the same delays, network partitions, pauses and crashes.
+    /// Asks a node's queues for pools, which the world lacks. A request to the node's `Protocol` before it, and another
+    /// after it, stand for the way there and back: they meet the same delays, network partitions, pauses and crashes.
     async fn ask_queues(
         self,
         to: NodeId,
@@ -189,7 +189,7 @@ impl Rpc for SimulatedRpc {
             return timeout(limit, asked).await.unwrap_or(Err(RpcError::Lost("no response")));
         }
         let Request::Renew { swarm, renewals } = request else { return self.send(to, request, limit).await };
-        // A node's runtime does this, and the world has only its core.
+        // A node's runtime does this, and the world has only the node's `Protocol`.
         let each = renewals.into_iter().map(|renewal| self.send(to, renewal.alone(swarm), limit));
         Ok(Response::Renewals(try_join_all(ALL_AT_ONCE, each).await?.into_iter().map(Into::into).collect()))
     }

@@ -335,7 +335,7 @@ requests! {
     recover::Recover,
     /// What the node has counted since its start.
     metrics::Metrics,
-    /// The node's levels and facts.
+    /// The node's levels and metadata.
     upgrade::Describe,
     /// Raise the level of the swarm.
     upgrade::Finish,

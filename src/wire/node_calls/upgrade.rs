@@ -25,7 +25,7 @@ pub struct MemberMetadata {
     pub growth: Growth,
 }
 
-/// Ask for a member's levels and facts.
+/// Ask for a member's levels and metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Describe;
 

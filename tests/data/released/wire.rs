@@ -1,5 +1,5 @@
 //! Prints requests, responses, messages and log entries as a released commit encodes them. It is built as an example of
-//! that commit's crate `roundtable-core`: see `../README.md`.
+//! that commit's crate `roundtable-protocol`: see `../README.md`.
 //!
 //! It begins with the values of an earlier record, whose path is its argument. It decodes mutated bytes, and keeps each
 //! value that has a name in a new place. So it needs no list of the variants.
@@ -19,7 +19,7 @@ use serde::Serialize;
 /// The encoding of a value, the names in it, and its level if it has one.
 type Found = (Vec<u8>, Vec<String>, Option<Level>);
 
-/// As in `src/core/wire/recorded.rs`.
+/// As in `src/wire/recorded.rs`.
 fn names(value: &impl Serialize) -> Vec<String> {
     let mut json = Vec::new();
     let _ = serde_json::to_writer(&mut json, value);

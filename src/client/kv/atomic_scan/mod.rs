@@ -3,10 +3,10 @@
 //! **Method.** In a *round*, the reader asks every partition's leader which keys have changed since its previous
 //! response, and gets their present state. The first round only lets the leaders begin a record. Then the reader lists
 //! the keys once, and continues with rounds. A partition whose leader doesn't know the changes is listed again; that
-//! follows a failover, a split, a flush or an overflow of the record. The listing ends with a *quiet* round: each leader
-//! says that no key was written since its previous response, and that no prepared transaction would change one. If a few
-//! rounds are not quiet, the reader takes a short lease that holds the writers back (`prefix_leases` in
-//! `core/replication/group`).
+//! follows a failover, a split, a flush or an overflow of the record. The listing ends with a *quiet* round: each
+//! leader says that no key was written since its previous response, and that no prepared transaction would change one.
+//! If a few rounds are not quiet, the reader takes a short lease that holds the writers back (`prefix_leases` in
+//! `src/replication/group`).
 //!
 //! **Proof.** The reader's copy of a partition is its pages, overwritten by the changes that came later than the response
 //! before the first page. After a response that follows the last page, the copy equals the state that the leader had

@@ -37,7 +37,7 @@ use roundtable_wire::overload::{BatchLimits, BatchWindow};
 const CONCURRENT_KEYS: usize = 32;
 /// The keys of the shortest batch: a node works on them for about half a millisecond.
 const MIN_BATCH_KEYS: usize = 128;
-/// A batch has this many keys for each millisecond of a lone write.
+/// A batch has this many keys for each millisecond of a lone write. Where commits are slow, batches grow to 1,024 keys.
 const KEYS_PER_MS: usize = 32;
 pub(super) const SLICE_LIMITS: BatchLimits = BatchLimits {
     // Half a second at 512 kbit/s.

@@ -1,6 +1,11 @@
-//! Answers reads from the client's own memory. `replication::caches` says why they are never stale.
+//! Serves reads from the client's own memory. The module `caches` of `roundtable-replication` says why they are never
+//! stale.
 //!
-//! `keys` and `leases` are pure. This module asks the network for them.
+//! A cache ignores a grant that arrives after its invalidation. A client's own put needs no invalidation only in
+//! database 0 and without a time to live: the cache drops the key before it sends the put, and keeps the new value
+//! unless an invalidation has arrived in between.
+//!
+//! `keys` and `leases` are pure. This module sends their requests over the network.
 
 mod keys;
 mod leases;

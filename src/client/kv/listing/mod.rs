@@ -7,8 +7,8 @@
 //! listing knows where each partition goes on without holding any of its keys. The memory for pages comes from a
 //! [`ListBudget`], which all listings of a port share. `sorted` merges the pages; a watch takes them as they come.
 //!
-//! **Time.** The pages on their way fit a [`BatchWindow`], so a slow link gets small ones. The deadline counts from the last
-//! page that has arrived.
+//! **Time.** The pages on their way fit a [`BatchWindow`], so a slow link gets small ones. The deadline counts from the
+//! last page that has arrived, and a page that a node has announced may take up to a minute.
 
 mod budget;
 mod databases;

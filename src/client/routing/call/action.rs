@@ -55,7 +55,7 @@ impl Action {
     }
 
     /// The key that decides the partition, if the target is [`Target::Key`]. `None`: the operation has no key, and
-    /// clients may not send such a write.
+    /// clients may not send a write without one.
     pub(super) fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Read { query, .. } => Some(query.key().unwrap_or_default()),

@@ -35,9 +35,10 @@ use roundtable_net::future::{Boxed, boxed};
 use roundtable_state_machine::{MAX_DEADLINE, Query};
 use roundtable_wire::overload::{ATTEMPT_TIMEOUT, Demand};
 
-/// The highest cost of a direct write, in bytes.
+/// The highest cost in bytes of a write that may be sent without queueing.
 const MAX_DIRECT_COST: usize = 4 * 1024;
-/// The highest cost of all direct writes of a client together: some 170 small ones, or 130 ms at 4 Mbit/s.
+/// The highest total cost of a client's writes in flight that were sent without queueing: about 170 small writes, or
+/// 130 ms at 4 Mbit/s.
 const DIRECT_BYTES: usize = 64 * 1024;
 
 /// The two ways in which a client sends writes: small writes go out directly while few are in flight, and all others

@@ -195,7 +195,7 @@ impl<'a> Call<'a> {
     }
 
     /// Whether the call should fail before its deadline, because a failover would be over by now. A write that may have
-    /// been applied goes on, to learn its outcome.
+    /// been applied continues, to learn its outcome.
     fn is_without_quorum(&self) -> bool {
         let now = self.client.now();
         !self.retries.maybe_applied && self.outage.has_lasted(self.options.timeout, now)

@@ -186,8 +186,8 @@ impl Call<'_> {
     }
 
     /// Handles a key that another client holds. A write gives up if one more round would end after the deadline: that
-    /// would turn this definite refusal into an unknown outcome. A batch gives up at once, so that its other keys needn't
-    /// wait.
+    /// would turn this definite refusal into an unknown outcome. A batch gives up at once, so that its other keys don't
+    /// have to wait.
     fn on_key_locked(&mut self) -> NextStep {
         let now = self.client.now();
         let last_round = now.since(replace(&mut self.key_locked_at, now));

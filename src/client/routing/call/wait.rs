@@ -17,7 +17,7 @@ use roundtable_wire::{MAX_WAIT_MS, Request};
 
 /// The usual time for which a leader holds one long poll, which is called a slice.
 const WAIT_SLICE: Duration = Duration::from_secs(5);
-/// The length of a slice that only has to show that a leader responds again.
+/// The length of a long poll that only has to show that a leader responds again after an outage.
 const RESUME_SLICE: Duration = Duration::from_millis(250);
 
 const _: () = assert!(WAIT_SLICE.as_millis() <= MAX_WAIT_MS as u128);

@@ -1,4 +1,4 @@
-//! Passes new blocks on to their next replicas. `client/blocks/chain.rs` explains the method.
+//! Passes new blocks on to their next replicas. `client/datasets/chain.rs` explains the method.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! A member's blocks of datasets. `client/blocks` explains the method.
+//! A member's blocks of datasets. `client/datasets` explains the method.
 //!
-//! `service` answers requests for blocks, and `onward` passes new ones on. `repair` copies them to where they belong and
-//! counts their copies. `upkeep` watches their directory, `scrub` reads idle blocks to find damage in time, and `audit` finds the datasets that have
-//! lost blocks.
+//! `service` serves requests for blocks, and `forwarder` passes new ones on. `repair` copies them to where they belong
+//! and counts their copies. `upkeep` watches their directory, `scrub` reads idle blocks to find damage in time, and
+//! `audit` finds the datasets that have lost blocks.
 
 mod audit;
 mod forwarder;

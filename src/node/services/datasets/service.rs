@@ -1,4 +1,4 @@
-//! Serves a node's blocks, outside the core task, which must not wait for files or move bulk data.
+//! Serves a node's blocks, outside the protocol task, which must not wait for files or move bulk data.
 //!
 //! Each request uses a task and a blocking thread. The number of concurrent requests and their bytes are bounded;
 //! further ones are refused.
@@ -51,7 +51,7 @@ pub(crate) struct Blocks {
     upkeep: Notify,
 }
 
-/// What the node's core, the requests and the background tasks tell each other.
+/// What the node's protocol task, the requests and the background tasks tell each other.
 #[derive(Debug)]
 struct Shared {
     /// While the node is leaving, it accepts no blocks.

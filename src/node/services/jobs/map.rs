@@ -1,7 +1,7 @@
 //! Maps a part of the input with a program, into a run.
 //!
-//! [`compute`](roundtable_compute::programs) contains the pure part. The program runs in a thread for computing, once a processor is
-//! free. Between batches that thread checks whether the caller still waits for the result.
+//! [`programs`](roundtable_compute::programs) contains the pure part. The program runs in a thread for computing, once
+//! a processor is free. Between batches that thread checks whether the caller still waits for the result.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};

@@ -57,7 +57,7 @@ impl DiskState {
 }
 
 impl JoinedMember {
-    /// The disk is full, or has free space again.
+    /// Sets whether the disk is full.
     pub(crate) fn set_full(&mut self, full: bool) {
         self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
     }
@@ -73,12 +73,12 @@ impl JoinedMember {
         self.driver.set_reserve(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
-    /// The store needs a snapshot of a partition, but may have no space for it.
+    /// Saves a snapshot of a partition, which the store needs but may have no space for.
     pub fn save_snapshot(&mut self, partition: PartitionId) {
         self.driver.save_snapshot(partition);
     }
 
-    /// The disk has stalled, or works again.
+    /// Sets whether the disk has stalled.
     pub(crate) fn set_stalled(&mut self, stalled: bool) {
         if self.disk.stalled != stalled {
             self.disk.set(self.disk.full, stalled, &mut self.driver, &mut self.outputs);

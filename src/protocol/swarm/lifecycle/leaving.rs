@@ -184,7 +184,7 @@ impl JoinedMember {
         self.blocks = blocks;
     }
 
-    /// The number of blocks, and those that can't be handed over.
+    /// The number of dataset blocks on this node, and the counts of those that can't be handed over.
     fn counted_blocks(&self) -> (usize, StrandedBlocks) {
         match self.blocks {
             StoredBlocks::Counted { count, stranded } => (count + stranded.unlisted, stranded),
@@ -224,7 +224,8 @@ impl JoinedMember {
         stuck
     }
 
-    /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
+    /// Reports the progress of the leave. Ends the leave when there is nothing left to hand over, or when no node takes
+    /// the remaining data.
     pub(crate) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
         if self.blocks == StoredBlocks::Unread {
             return LeaveProgress::Member;

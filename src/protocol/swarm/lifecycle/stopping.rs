@@ -26,8 +26,8 @@ use roundtable_core::time::Timestamp;
 use roundtable_replication::{GroupStatus, ReplicaProgress, Role};
 use roundtable_wire::Message;
 
-/// How long a stopping node waits to hand over its leaderships. The others take the rest as after a crash. It waits longer
-/// to give up a vote, since the other voter can't take that.
+/// How long a stopping node waits to hand over its leaderships. The other nodes take over the remaining ones as after a
+/// crash. The node waits longer to give up a vote, because the other voter can't take a vote away by itself.
 const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
 
 /// The state of an orderly stop: either of this node, or of the other voter where a Raft group has only two.
@@ -69,7 +69,7 @@ impl Stops {
         Ok(())
     }
 
-    /// Begins this node's stop, or goes on with it.
+    /// Begins this node's stop, or continues it.
     fn pursue(&mut self, peers: &Peers, outputs: &mut VecDeque<Output>, now: Timestamp) {
         if !self.is_stopping() {
             peers.linked().for_each(|node| self.tell_stopping(node, outputs));
@@ -82,7 +82,7 @@ impl Stops {
         outputs.push_back(Output::Send { to, message });
     }
 
-    /// A linked member goes on without this node's vote.
+    /// Notes that a linked member continues without this node's vote.
     pub(crate) fn note_release(&mut self, node: NodeId, peers: &Peers) {
         if peers.is_linked(node) {
             self.released_by.insert(node);
@@ -95,7 +95,7 @@ impl Stops {
         [(one, other), (other, one)].into_iter().find_map(|(me, other)| (me == self.me).then_some(other))
     }
 
-    /// Returns whether the partner is back.
+    /// Handles a new link. Returns whether it is with the stopped member that left this node as the only voter.
     pub(crate) fn link_up(&mut self, node: NodeId, outputs: &mut VecDeque<Output>) -> bool {
         if self.is_stopping() {
             self.tell_stopping(node, outputs);
@@ -150,8 +150,8 @@ impl Stops {
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
     }
 
-    /// Lets a member stop once no group needs its vote, and reports it when this node is left as the only voter.
-    /// Returns whether the partner has changed.
+    /// Tells each stopping member that it may stop once no group needs its vote, and reports when this node is left as
+    /// the only voter. Returns whether the stopped `partner` has changed.
     fn follow(
         &mut self,
         groups: &[GroupStatus],
@@ -187,7 +187,7 @@ impl JoinedMember {
         self.placement.reconcile_soon(now + STEP_INTERVAL);
     }
 
-    /// Saves what this node knows as committed, as its last write.
+    /// Saves which log entries this node knows to be committed, as its last write before it stops.
     pub(crate) fn save_commits(&mut self, now: Timestamp) {
         self.driver.save_commits();
         self.drain_driver(now);

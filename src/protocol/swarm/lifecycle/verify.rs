@@ -23,10 +23,11 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_replication::{MultiRaft, Role};
 use roundtable_wire::{Message, ReplicaDigests, Verification, VerifyStep};
 
-/// The first round comes soon after a start, because most differences come from a disk.
+/// The time from a node's start to its first comparison of replicas. It is short, because most differences come from a
+/// disk.
 const FIRST_ROUND: Duration = Duration::from_mins(5);
 const ROUND_INTERVAL: Duration = Duration::from_hours(6);
-/// How long the voters have for a digest, plus a second for each MB.
+/// How long the voters have to send a partition's digest, plus a second for each MB of its state.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The least time from one slice of work on digests to the next.
 const SLICE_INTERVAL: Duration = Duration::from_millis(2);
@@ -85,7 +86,8 @@ impl Verifier {
         self.current = None;
     }
 
-    /// A round needs no deadline of its own: a node with replicas wakes for each heartbeat.
+    /// Whether the next round of comparisons should begin. It needs no deadline of its own, because a node with
+    /// replicas wakes for each heartbeat.
     pub(crate) fn is_round_due(&self, now: Timestamp) -> bool {
         self.next_round <= now && !self.is_running()
     }
@@ -147,7 +149,7 @@ impl Verifier {
         }
     }
 
-    /// The replicas are equal again, or the one on this node is gone.
+    /// Forgets that a partition's replicas differ, because they are equal again or this node's replica is gone.
     pub(crate) fn forget(&mut self, partition: PartitionId) {
         self.differing.remove(&partition);
     }

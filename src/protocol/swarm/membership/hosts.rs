@@ -114,7 +114,8 @@ impl KnownHosts {
         others.chain([(self.me, metadata.own().host.clone())]).collect()
     }
 
-    /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
+    /// The hosts of the members, with the current names of their machines. A reboot renames a machine, and members that
+    /// are not back since the reboot still have the old name.
     pub(crate) fn current(
         &self,
         metadata: &KnownMetadata,

@@ -25,11 +25,11 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_gossip::{Member, neighbours};
 use roundtable_wire::Message;
 
-/// The most messages that wait for links, all together.
+/// The most messages that may wait for links, for all receivers together.
 const MAX_UNSENT: usize = 256;
-/// Least time between two requests for a call back.
+/// The least time between two requests that a member which cannot be dialled should dial this node instead.
 const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a dial for a call back counts as under way: longer than all its retries.
+/// How long a dial for a call back counts as in flight: longer than all its retries.
 const DIALLING: Duration = Duration::from_secs(15);
 
 /// The members with which this node keeps a link, and the messages that wait for a link with any other member.
@@ -98,7 +98,7 @@ impl NeededLinks {
         peers.is_linked(node) || self.is_spare(node, members)
     }
 
-    /// Says whether to keep a link with a member, and where it is.
+    /// Tells the network layer whether to keep a link with a member, and at which addresses.
     pub(crate) fn tell(&self, node: NodeId, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let output = match members.whereabouts(node) {
             _ if node == self.me => return,
@@ -122,7 +122,8 @@ impl NeededLinks {
         outputs.push_back(output);
     }
 
-    /// Keeps the links with the neighbours and with `replica_peers`, and says what has changed.
+    /// Keeps the links with the gossip neighbours and with `replica_peers`, and tells the network layer what has
+    /// changed.
     fn choose(&mut self, replica_peers: Vec<NodeId>, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let needed = members.gossip().neighbours().map(|near| {
             near.chain(self.beside.iter().copied()).chain(replica_peers).collect::<BTreeSet<_>>()
@@ -138,8 +139,8 @@ impl NeededLinks {
         }
     }
 
-    /// Says which links need heartbeats. In a large swarm, gossip itself relies on them; and a member without data has no
-    /// replica peers that would notice its death.
+    /// Tells the network layer which links need heartbeats. In a large swarm all do, because gossip relies on them. So
+    /// does the link with a member without data, which has no replica peers that would notice its death.
     pub(crate) fn watch(&self, members: &KnownMembers, peers: &mut Peers, outputs: &mut VecDeque<Output>) {
         let is_small = !self.is_sparse();
         let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
@@ -201,7 +202,7 @@ impl NeededLinks {
         self.unsent.contains_key(&to)
     }
 
-    /// The swarm has dissolved: its members may turn up in another one.
+    /// Stops dialling the spare members, because the swarm has dissolved and they may turn up in another one.
     pub(crate) fn forget_spare(&self, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let spare: Vec<_> = members.staying().filter(|node| !self.is_needed(*node)).collect();
         outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
@@ -284,8 +285,8 @@ impl JoinedMember {
         self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
     }
 
-    /// The ring or a group may have changed. A large swarm needs links with the nodes that hold the partitions of this
-    /// one, or should.
+    /// Chooses the links again, because the ring or a Raft group may have changed. In a large swarm, this node needs
+    /// links with the nodes that hold, or should hold, replicas of its partitions.
     pub(crate) fn choose_links(&mut self) {
         let is_large = self.members.gossip().neighbours().is_some();
         let mut replica_peers = Vec::new();
@@ -310,7 +311,7 @@ impl JoinedMember {
         self.links.choose(replica_peers, &self.members, &mut self.outputs);
     }
 
-    /// This node has tried whether a linked member can be dialled.
+    /// Records the result of a test whether a linked member can be dialled.
     pub fn dialled_back(&mut self, node: NodeId, has_answered: bool, now: Timestamp) {
         self.peers.note_dial_back(node, has_answered, now);
     }

@@ -192,7 +192,7 @@ impl KnownMembers {
         !self.is_without_data(self.me)
     }
 
-    /// Whether the members don't know this node.
+    /// Whether this node only listens to gossip, so that the members don't know it yet.
     pub(crate) fn is_listening(&self) -> bool {
         self.gossip.is_listening()
     }
@@ -209,7 +209,8 @@ impl KnownMembers {
         })
     }
 
-    /// Whether views and the disk list a member. They list a removed one only while it hands over.
+    /// Whether a member is included in views and in the list on disk. A removed member is included only while it hands
+    /// over its data.
     pub(crate) fn is_listed(&self, node: NodeId, peers: &Peers) -> bool {
         !self.policy.has_removed(node) || node == self.me || peers.is_linked(node)
     }
@@ -256,7 +257,8 @@ impl KnownMembers {
         linked.len() > unlinked.len()
     }
 
-    /// Only the hosts of members with data, and this node's: the others come and go without changing the ring or the disk.
+    /// Keeps only the hosts of members with data, and this node's. The other members come and go without changing the
+    /// ring or the disk.
     pub(crate) fn of_holders(&self, mut hosts: Hosts) -> Hosts {
         let holders: BTreeSet<NodeId> = self.staying().filter(|node| !self.is_without_data(*node)).collect();
         hosts.retain(|node, _| holders.contains(node) || *node == self.me);
@@ -294,7 +296,8 @@ impl JoinedMember {
         }
     }
 
-    /// Ends the wait for a missing member. Returns the past member that has made room for it, if any.
+    /// Ends the wait for a missing member, and remembers it as a past member if it may return. Returns the past member
+    /// that was dropped to make room, if any.
     fn move_to_past(&mut self, node: NodeId, now: Timestamp) -> Option<NodeId> {
         let (member, died) = match self.members.missing.remove(&node)? {
             Missing::Unheard(member) => (member, now),

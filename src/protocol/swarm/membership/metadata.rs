@@ -114,7 +114,8 @@ impl KnownMetadata {
         }
     }
 
-    /// Raises a partition that this node leads, and whose replicas are not changing. Returns whether that is under way.
+    /// Raises the level of a partition that this node leads, and whose replicas are not changing. Returns whether the
+    /// raise is in progress.
     pub(crate) fn raise_partition(
         &self,
         partition: PartitionId,

@@ -14,7 +14,7 @@ use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
 use roundtable_wire::{Checksums, Message};
 
-/// Least time between two messages with news.
+/// The least time between two messages that pass on new leaders and hosts.
 const NEWS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The partitions with a new leader, and the members with a new host, that this node has yet to pass on to its gossip
@@ -33,7 +33,7 @@ impl PendingNews {
 }
 
 impl JoinedMember {
-    /// Passes the news on, unless it just did.
+    /// Passes new leaders and hosts on to the gossip neighbours, unless this node has just done so.
     pub(crate) fn tell_news(&mut self, now: Timestamp) {
         if now < self.news.next_due() {
             return;
@@ -84,7 +84,7 @@ impl JoinedMember {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Sends a member what it may lack.
+    /// Compares a member's checksums with this node's, and sends the member the leaders or hosts if they differ.
     pub(crate) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
         let ours = self.checksums();
         if ours.leaders != theirs.leaders {

@@ -14,9 +14,9 @@ use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
 use roundtable_wire::{MemberView, NodeName};
 
-/// The most past members of a node. The one that was replaced first makes room.
+/// The most past members that a node remembers. Beyond it, the member that was replaced first is dropped.
 const MAX_PAST_MEMBERS: usize = 64;
-/// How long after its death a member is listed.
+/// How long after its death a replaced member is still listed in views.
 const LISTED_FOR: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ use roundtable_wire::{
     Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile, Refusal,
 };
 
-/// Time for a node to hear of all members after its start, and of the host of a new member.
+/// The time that a node needs to hear of all members after its start, or to hear the host of a new member.
 const LEARNING: Duration = Duration::from_secs(5);
 
 /// The known profiles of the members, including this node's. A profile has a member's labels, and says whether the
@@ -46,7 +46,7 @@ impl Profiles {
         self.get(node).is_some_and(|profile| profile.stops)
     }
 
-    /// Adds what a member has passed on. Returns whether it is news.
+    /// Merges a profile that another member has passed on. Returns whether it has changed the known one.
     fn merge(&mut self, node: NodeId, mut heard: Profile, hosts: &Hosts) -> bool {
         match self.get(node) {
             _ if hosts.get(&node).is_some_and(|host| heard.start < host.start) => return false,
@@ -72,7 +72,7 @@ impl Profiles {
         }
     }
 
-    /// This node keeps its labels in a new run.
+    /// Moves this node's profile to its new incarnation, so that it keeps its labels.
     pub(crate) fn set_run(&mut self, me: NodeId, start: u64) {
         if let Some(own) = self.known.get_mut(&me) {
             own.start = start;
@@ -139,7 +139,7 @@ impl JoinedMember {
         }
     }
 
-    /// A linked member has announced its stop.
+    /// Records that a linked member has announced its stop.
     pub(crate) fn hear_stop(&mut self, node: NodeId) {
         if let Some(start) = self.hosts.others().get(&node).map(|host| host.start) {
             self.note_profile(node, Profile { start, labels: Labels::default(), stops: true });
@@ -157,8 +157,8 @@ impl JoinedMember {
         lost.len() > reached.len()
     }
 
-    /// The members for other applications. A new one is listed, and a dead one returns, as soon as its name and labels
-    /// are known.
+    /// The list of members for applications. A new member is listed, and a dead one is listed as alive again, as soon
+    /// as its name and labels are known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
         let view = self.view(now);
@@ -188,7 +188,7 @@ impl JoinedMember {
                 .zip(self.metadata.own().host.machine.as_ref())
                 .is_some_and(|(theirs, ours)| theirs != ours)
             {
-                // Such an address would lead to this machine instead.
+                // A loopback address would lead to this machine instead of the member's.
                 member.addresses.retain(|address| !is_loopback(address));
             }
             let name = if node == self.me {

@@ -14,7 +14,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_gossip::{Change, Member, MembershipConfig};
 use roundtable_ring::ReplicaCount;
 
-/// A successor may join this long before its predecessor becomes suspect.
+/// A new member counts as the successor of a missing one even if it joined this long before that member became suspect.
 const OVERLAP: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]

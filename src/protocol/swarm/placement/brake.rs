@@ -22,7 +22,8 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_replication::GroupStatus;
 
-/// The least wait after a disturbance, such as the moment for which a restarted node is alone.
+/// The least time for which moves of replicas wait after a disturbance, such as the moment in which a restarted node is
+/// alone.
 const MIN_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl MoveBrake {
         }
     }
 
-    /// Whether a member has joined since the brake went on.
+    /// Whether a member has joined since moves of replicas began to be delayed.
     pub(crate) fn is_newcomer(&self, node: NodeId) -> bool {
         self.earlier.as_ref().is_some_and(|earlier| !earlier.contains(&node))
     }
@@ -71,7 +72,7 @@ impl MoveBrake {
         (4 * length).max(MIN_WAIT).min(self.limit)
     }
 
-    /// Returns whether an outage lasts, or the wait after one.
+    /// Updates the state of the outage. Returns whether the node is cut off, or still waits after having been cut off.
     fn follow_outage(&mut self, is_cut_off: bool, now: Timestamp) -> bool {
         if is_cut_off {
             self.cut_off_since.get_or_insert(now);
@@ -88,12 +89,12 @@ impl JoinedMember {
         self.brake.earlier.is_some()
     }
 
-    /// The members that get no copies while the brake is on.
+    /// The members that get no new replicas while moves are delayed. `None`: moves are not delayed.
     pub fn braked_members(&self) -> Option<&Arc<BTreeSet<NodeId>>> {
         self.brake.earlier.as_ref()
     }
 
-    /// Call it after each change of the ring, and before groups move.
+    /// Decides whether moves of replicas are delayed. Call it after each change of the ring, and before groups move.
     pub(crate) fn update_brake(&mut self, now: Timestamp) {
         // Members that have stopped in order count too: they are the likeliest to return.
         let is_cut_off = self.members.missing().next().is_some() && self.view(now).is_cut_off(|_| false);
@@ -111,13 +112,13 @@ impl JoinedMember {
         }
     }
 
-    /// The members that this node knew before its restart, has no word of, and still waits for.
+    /// The members that this node knew before its restart, has not heard of since, and still waits for.
     pub(crate) fn awaited_since_restart(&self, now: Timestamp) -> impl Iterator<Item = NodeId> {
         let unheard = self.members.unknown().map(|member| member.node);
         unheard.filter(move |node| now < self.brake.restart_wait_ends && !self.members.is_given_up(*node))
     }
 
-    /// Whether waiting can't help a group.
+    /// Whether a group's replicas must move at once, because waiting for missing members can't help it.
     pub(crate) fn is_urgent(&self, group: &GroupStatus) -> bool {
         let wanted = self.members.policy().replicas().get().min(self.placement.members().len());
         group.voters.len() < wanted
@@ -128,7 +129,7 @@ impl JoinedMember {
                 .any(|node| self.members.is_leaving(*node) || self.members.is_given_up(*node))
     }
 
-    /// Whether the brake holds a step back.
+    /// Whether a step must wait, because moves are delayed while missing members may return.
     pub(crate) fn is_braked(&self, step: &PlacementStep, group: &GroupStatus, now: Timestamp) -> bool {
         // A voter that leaves becomes a learner first.
         let mut replicas = group.voters.iter().chain(&group.learners);

@@ -57,7 +57,7 @@ impl ReplicaPlacement {
         (domains.len() == 2).then_some(targets)
     }
 
-    /// Whether two nodes may fail together, while the rest of the swarm goes on.
+    /// Whether two nodes may fail together, while the rest of the swarm continues.
     pub(crate) fn fail_together(&self, one: NodeId, other: NodeId) -> bool {
         Domain::ALL.into_iter().any(|kind| {
             let domain = |node: &NodeId| kind.of(*node, self.hosts());

@@ -52,7 +52,8 @@ impl JoinedMember {
         }
     }
 
-    /// Goes as far as the swarm is said to have grown, but not beyond a recovered partition that has yet to split.
+    /// Advances this node's growth as far as it has heard that the swarm has grown, but not beyond a recovered
+    /// partition that has yet to split.
     fn follow_growth(&mut self, now: Timestamp) {
         let growth = self.layout.reachable(&self.leaders, &self.driver);
         let divisions =

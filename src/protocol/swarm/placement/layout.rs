@@ -48,7 +48,8 @@ impl PartitionLayout {
         self.heard = self.heard.max(growth);
     }
 
-    /// The partition on the ring that a group belongs to: its own, or during a growth its parent's.
+    /// The partition on the ring that decides where a Raft group is placed: the group's own, or its parent's while the
+    /// swarm doubles its partitions.
     pub(crate) fn on_ring(&self, id: PartitionId) -> Option<Span> {
         self.division.with_id(PartitionId(id.0 % self.division.count().get()))
     }
@@ -77,7 +78,7 @@ impl PartitionLayout {
         RingPosition::of_key(self.swarm.placed_by(key))
     }
 
-    /// The partition that has a key, by the replicas of this node.
+    /// The partition that has a key, according to this node's own replicas.
     pub(crate) fn holder_of(
         &self,
         key: &[u8],

@@ -37,19 +37,20 @@ use roundtable_replication::{GroupStatus, MultiRaft, Role};
 use roundtable_ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_wire::{Message, NodeName, PeerView, StartPhase};
 
-/// How long the groups wait for another change of the ring before they move.
+/// How long the Raft groups wait for another change of the ring before their replicas move.
 const SETTLE: Duration = Duration::from_millis(200);
 /// Interval between steps while a group differs from the ring.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks of the groups while all match the ring.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// A ring that has not changed for this long has all the members that gossip can tell of.
+/// If the ring has not changed for this long, it has all the members that gossip will report.
 const STEADY_AFTER: Duration = Duration::from_secs(5);
 /// Least time between attempts to transfer the leadership of one group.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
-/// The most groups led by one node that bring up learners at the same time.
+/// The most Raft groups that one leader fills new replicas for at the same time.
 const MAX_MOVES: usize = 16;
-/// In a large swarm, each member adds this to the least time between two rings: the work of building one grows with them.
+/// In a large swarm, each member adds this to the least time between two rebuilds of the ring, because the work of a
+/// rebuild grows with the number of members.
 const RING_PAUSE: Duration = Duration::from_millis(2);
 
 /// A member that this node saves on its disk, in order to dial it after a restart.
@@ -161,12 +162,12 @@ impl ReplicaPlacement {
         &self.hosts
     }
 
-    /// Members or hosts may have changed.
+    /// Notes that members or hosts may have changed, so that the ring is rebuilt.
     pub(super) fn mark_stale(&mut self) {
         self.is_stale = true;
     }
 
-    /// Lets the groups wait for another change of the ring.
+    /// Delays the next move of replicas for a moment, in case the ring changes again.
     pub(super) fn settle(&mut self, now: Timestamp) {
         self.reconcile_at = now + SETTLE;
     }
@@ -322,7 +323,7 @@ impl JoinedMember {
         self.placement.reconcile_soon(self.placement.next_expiry);
     }
 
-    /// When a dead member leaves the ring.
+    /// When a dead member loses its position on the ring.
     fn expiry_of(&self, member: &Member) -> Timestamp {
         match self.members.get(self.me) {
             Some(me) if planted(Mutation::RestartRenewsDeath) => {
@@ -464,8 +465,8 @@ impl JoinedMember {
             && !planted(Mutation::LeadersDispute)
     }
 
-    /// Before a group shrinks, each linked voter that remains must have answered since the ring changed: a node that hangs
-    /// keeps its link for seconds. Returns whether all have, and pings the others.
+    /// Before a group shrinks, each linked voter that remains must have responded to a ping since the ring changed: a
+    /// node that hangs keeps its link for seconds. Returns whether all have, and pings the others.
     fn confirm_remaining(
         &mut self,
         group: &GroupStatus,
@@ -485,7 +486,8 @@ impl JoinedMember {
         have_answered
     }
 
-    /// The next step of a group that this node leads, and whether a learner of it is on its way to a vote.
+    /// The next step of a group that this node leads, and whether the group has a learner that is catching up in order
+    /// to vote.
     fn next_step(&self, partition: PartitionId, group: &GroupStatus) -> (Option<PlacementStep>, bool) {
         if let Some(node) = self.stepping_down(group) {
             return (Some(PlacementStep::Replace { promote: Vec::new(), remove: vec![node] }), false);
@@ -525,7 +527,7 @@ impl JoinedMember {
         )
     }
 
-    /// What this node has seen of its peers, and why it leads partitions of theirs.
+    /// What this node has observed about its peers, and why it leads any partitions that they own.
     pub(crate) fn peer_report(&self, now: Timestamp) -> Vec<PeerView> {
         let led = |(id, _)| {
             Some((*self.placement.placed_for(id, &self.layout).first()?, self.driver.group(id)?.voters))

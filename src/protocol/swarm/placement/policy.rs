@@ -12,7 +12,7 @@ use roundtable_ring::{PlacementPolicy, PolicyChange};
 use roundtable_wire::{Message, Refusal};
 
 impl JoinedMember {
-    /// Takes the decision of an operator.
+    /// Applies an operator's decision to the placement policy, and spreads it.
     pub(crate) fn change_policy(&mut self, change: PolicyChange, now: Timestamp) -> Result<(), Refusal> {
         if !self.level().has_policy() {
             return Err(Refusal::Unfinished);

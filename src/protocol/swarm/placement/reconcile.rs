@@ -85,7 +85,8 @@ pub(crate) fn next_step(
         group.learners.iter().any(|(node, caught_up)| !caught_up && targets.contains(node) && linked(*node));
     let heir = targets.iter().copied().find(|node| is_voter(node) && linked(*node));
     if !still_catching_up && let Some(step) = replacement(me, group, targets, &linked) {
-        // A leader cannot remove itself. If its successor voted beside it, their machine would have half of the votes.
+        // A leader cannot remove itself. If its successor got a vote on the same machine, that machine would have half
+        // of the votes.
         let crowds = matches!(&step, PlacementStep::Replace { promote, .. } if promote.iter().any(|node| group.beside.contains(node)));
         return Some(heir.filter(|_| crowds && !targets.contains(&me)).map_or(step, PlacementStep::Transfer));
     }

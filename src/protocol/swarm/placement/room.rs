@@ -13,17 +13,17 @@ use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
 use roundtable_replication::GroupStatus;
 
-/// After this many refusals, a group tries no further member.
+/// After this many members have refused a partition for lack of memory, its leader tries no further member.
 const MAX_REFUSALS: usize = 6;
 
-/// Whether the only voter of a group has found no room for it on another member.
+/// Whether a group has only one voter, and all its learners have refused the partition for lack of memory.
 pub(crate) fn is_stranded(group: &GroupStatus) -> bool {
     group.voters.len() == 1
         && !group.learners.is_empty()
         && without_room(group).count() == group.learners.len()
 }
 
-/// The nodes that have refused the group's state; known only to its leader.
+/// The nodes that have refused the group's state for lack of memory. Only the group's leader knows them.
 pub(crate) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> + Clone {
     group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
 }
@@ -35,7 +35,8 @@ pub(crate) fn is_displaced(wanted: &[NodeId], group: &GroupStatus) -> bool {
 }
 
 impl ReplicaPlacement {
-    /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
+    /// Replaces each target that has no room in its memory by another member, if there is one. The replacements come
+    /// last, so none becomes the owner.
     pub(crate) fn with_room(
         &self,
         mut targets: Vec<NodeId>,

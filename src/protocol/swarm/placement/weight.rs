@@ -17,7 +17,8 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
-/// How long a joiner waits to learn whether a member has a disk. Then it goes by the other members, and asks again.
+/// How long a joining node waits to learn whether a member stores data on disk. It then decides by the other members'
+/// responses, and asks again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// In which swarms a joining node takes a share of the data.
@@ -61,7 +62,7 @@ impl JoinedMember {
         self.undecided.is_some()
     }
 
-    /// The answer to an [`Output::AskForDisk`].
+    /// Handles the response to an [`Output::AskForDisk`].
     pub fn note_disk_of(&mut self, node: NodeId, is_durable: bool) {
         if let Some(answer) = self.undecided.as_mut().and_then(|undecided| undecided.asked.get_mut(&node)) {
             *answer = Some(is_durable);

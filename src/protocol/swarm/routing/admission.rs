@@ -19,7 +19,8 @@ use roundtable_wire::overload::{
 };
 use roundtable_wire::{NodeLoad, Request, Response};
 
-/// How long a proposal should wait for others. A node counts as overloaded if writes wait longer than that before it.
+/// The queueing delay that the node aims for in its partitions' logs. The node counts as overloaded if writes wait
+/// longer than this for admission.
 const TARGET: Duration = Duration::from_millis(100);
 /// A report shows the delays and refusals of the last period of this length, and of the current one.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -37,7 +38,7 @@ enum WriteId {
 }
 
 impl WriteId {
-    /// `None`: the write is small or rare, and each attempt stands alone.
+    /// The id of a write. `None`: the write is small or rare, so its retries are not merged with it.
     fn of(origin: Origin, operation: &Operation) -> Option<Self> {
         match *operation {
             _ if planted(Mutation::RetryProposedAgain) => None,
@@ -99,8 +100,8 @@ impl Default for WriteAdmission {
 }
 
 impl WriteAdmission {
-    /// Returns a request if it may be served now. `holds_keys` tells whether a holder has key leases, so that others
-    /// wait for its write.
+    /// Admits a request or queues it, and returns it if it may be served now. `holds_keys` tells whether a lease holder
+    /// has key leases, in which case other clients wait for its write.
     pub(crate) fn enter(
         &mut self,
         request_id: u64,
@@ -185,7 +186,7 @@ impl WriteAdmission {
         write.retries
     }
 
-    /// The node has refused so many requests as overloaded.
+    /// Counts requests that the node has refused as overloaded.
     pub fn note_refusals(&mut self, count: u64, now: Timestamp) {
         self.meter.totals.refused += count;
         self.meter.period(now).has_refusal = true;

@@ -111,7 +111,7 @@ impl KnownLeaders {
 }
 
 impl JoinedMember {
-    /// A linked member says which partitions it leads.
+    /// Handles a linked member's announcement of the partitions that it leads.
     pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {
             self.heard_leader(*partition, *term, from);

@@ -26,7 +26,7 @@ use roundtable_wire::{
 
 /// The most requests per node that wait for a key to change.
 const MAX_WAITS: usize = 16 * 1024;
-/// The most bytes of values in one answer to [`Request::ReadBatch`].
+/// The most bytes of values in one response to [`Request::ReadBatch`].
 const MAX_BATCH_READ_BYTES: usize = 64 * 1024;
 
 /// The deadlines of the requests that wait for a key to change. At its deadline, a request gets the response

@@ -10,7 +10,7 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_wire::{MAX_NOTICES, Message, TransactionNotice};
 
 impl JoinedMember {
-    /// Notices from another member. Those for another leader are passed on, once.
+    /// Handles notices about transactions from another member. Notices for another leader are passed on, once.
     pub(crate) fn transaction_notices(
         &mut self,
         notices: Vec<TransactionNotice>,
@@ -27,7 +27,7 @@ impl JoinedMember {
         }
     }
 
-    /// Does what is due. Returns whether it proposed anything.
+    /// Sends the notices and makes the proposals for transactions that are due. Returns whether it proposed anything.
     pub(crate) fn advance_transactions(&mut self, now: Timestamp) -> bool {
         if self.transactions.is_idle() {
             return false;

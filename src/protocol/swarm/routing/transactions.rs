@@ -21,13 +21,15 @@ use roundtable_wire::{MAX_NOTICES, TransactionNotice};
 
 /// Interval at which a leader repeats decisions, and asks for those that it has not heard.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Confirmations wait this long for others, to share a log entry.
+/// How long confirmations of commits wait for further ones, so that they can share a log entry.
 const SETTLE_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of notices that a leader repeats at once for one partition.
 const MAX_REPEATED: usize = 4096;
-/// Maximum number of own proposals without an outcome. Beyond it, notices are dropped, and repeated by their senders.
+/// The maximum number of this node's proposals for transactions that have no outcome yet. Beyond it, notices are
+/// dropped, and their senders repeat them.
 const MAX_PROPOSED: usize = 4096;
-/// Marks the request ids of own proposals. Requests are numbered from 0.
+/// The bit that marks the request id of a proposal that this node makes for a transaction. The ids of clients' requests
+/// count up from 0.
 const OWN_TAG: u64 = 1 << 63;
 
 /// The state with which this node completes the transactions of the partitions that it leads. It exchanges decisions
@@ -88,12 +90,13 @@ impl Transactions {
             && self.settle_at.is_none()
     }
 
-    /// Whether the request id is one of an own proposal.
+    /// Whether the request id belongs to a proposal that this node has made for a transaction.
     pub(crate) fn owns(request_id: u64) -> bool {
         request_id & OWN_TAG != 0
     }
 
-    /// A partition that this node leads has locked keys or decided, or this node has come to lead it.
+    /// Notes that a partition that this node leads has locked keys or decided a transaction, or that this node has
+    /// become its leader.
     pub(crate) fn changed(&mut self, partition: PartitionId) {
         self.changed.insert(partition);
     }
@@ -103,7 +106,7 @@ impl Transactions {
         repeats.chain(self.settle_at).min().unwrap_or(Timestamp::NEVER)
     }
 
-    /// The number of own proposals so far.
+    /// The number of proposals that this node has made for transactions so far.
     pub(crate) fn proposals(&self) -> u64 {
         self.next_request_id
     }
@@ -167,7 +170,8 @@ impl Transactions {
         }
     }
 
-    /// Repeats what has waited for long, and asks for decisions.
+    /// Repeats the commits that participants have not confirmed for a while, and asks the home partitions for overdue
+    /// decisions.
     fn repeat(
         &mut self,
         driver: &mut MultiRaft,
@@ -198,7 +202,7 @@ impl Transactions {
         }
     }
 
-    /// Proposes what the notices so far ask for.
+    /// Proposes the decisions, inquiries and confirmations that the received notices call for.
     pub(crate) fn propose_noted(&mut self, driver: &mut MultiRaft, now: Timestamp) {
         for (partition, decisions) in std::mem::take(&mut self.decided) {
             let mut rest = &decisions[..];
@@ -245,7 +249,8 @@ impl Transactions {
         driver.propose(partition, request_id, None, operation, now);
     }
 
-    /// The notices that follow from an own proposal. After anything but a reply, the sender of its notice repeats that.
+    /// Handles the outcome of one of this node's proposals, and returns the notices that follow. If the outcome is not
+    /// a reply, the sender of the original notice repeats it.
     pub(crate) fn outcome(&mut self, request_id: u64, outcome: Outcome) -> Vec<TransactionNotice> {
         let (Some(proposed), Outcome::Reply(reply)) = (self.proposed.remove(&request_id), outcome) else {
             return Vec::new();

@@ -117,7 +117,7 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
     findings
 }
 
-/// The checkup of a swarm, from a machine with the nodes `here`.
+/// The health report of a swarm, from a machine with the nodes `here`.
 pub(crate) async fn checkup(client: &Client, view: SwarmView, here: &[NodeId]) -> HealthReport {
     HealthReport::complete(
         client,

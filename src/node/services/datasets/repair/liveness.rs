@@ -75,8 +75,8 @@ pub(super) struct Existence {
     /// `None`: only a routine check or a notice leads to the next lookup.
     due: Option<Timestamp>,
     backoff: Backoff,
-    /// While a lookup is in flight, the fate that follows if it finds nothing. That is decided before the lookup, because
-    /// evidence from later doesn't show what its result means.
+    /// While a lookup is in flight, the dataset's liveness that follows if it finds nothing. That is decided before the
+    /// lookup, because evidence from later doesn't show what its result means.
     asked: Option<DatasetLiveness>,
     /// It may have been sealed before the current count began, since no lookup from after that has ended.
     pub(super) is_doubted: bool,

@@ -5,9 +5,9 @@
 //! each copy that is dropped rests on one that was marked later or never, even if the nodes disagree about the ring.
 //!
 //! **Method.** Each node looks after the blocks that it stores itself, so no node keeps a list of all copies. All
-//! decisions are pure: `decide` has the rules for a block, `fate` those for a dataset, and `peers` those for the members.
-//! The `ledger` combines them into tasks, which the `worker` carries out. This file feeds the ledger, and `model` tests
-//! it with seeded faults.
+//! decisions are pure: `decide` has the rules for a block, `liveness` those for a dataset, and `peers` those for the
+//! members. `state` combines them into tasks, which the `worker` carries out. This file feeds that `RepairState`, and
+//! `model` tests it with seeded faults.
 
 mod decide;
 mod liveness;
@@ -67,7 +67,7 @@ pub(super) struct Repair {
     in_flight: JoinSet<Outcome>,
     /// The requests that wait for the count, and until when.
     counting: Option<(Instant, Vec<CountRequest>)>,
-    /// How far the ledger knows the datasets that this node was told to give up.
+    /// How far the repair state knows the datasets that this node was told to give up.
     cursor: Option<u64>,
     /// While the node is leaving: when the log next says what it waits for.
     wait_note_at: Option<Instant>,
@@ -106,7 +106,7 @@ impl Repair {
         }
     }
 
-    /// Tells the ledger what has changed, and begins a count if one is requested.
+    /// Tells the repair state what has changed, and begins a count if one is requested.
     async fn look(&mut self) {
         let requests = if self.counting.is_none() { self.blocks.take_count_requests() } else { Vec::new() };
         let store = Arc::clone(self.blocks.store());
@@ -177,7 +177,7 @@ impl Repair {
         ledger.handle(outcome, now);
     }
 
-    /// Lets the ledger make its decisions, without holding up the runtime.
+    /// Lets the repair state make its decisions, without holding up the runtime.
     async fn plan(&mut self) {
         let now = self.client.internal().now();
         if let Some(mut ledger) = self.ledger.take_if(|ledger| ledger.unplanned() > MAX_INLINE_BLOCKS) {

@@ -1,4 +1,4 @@
-//! The I/O that the ledger asks for, and its outcomes.
+//! The I/O that the repair state asks for, and its outcomes.
 
 use std::collections::BTreeMap;
 

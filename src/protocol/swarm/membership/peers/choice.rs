@@ -16,9 +16,11 @@ use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_wire::{LeaderPenalty, LinkQuality};
 
-/// A leader gives the lead away when its syncs were slow in this many seconds. By then, the others have told theirs.
+/// A leader gives up its leadership when its syncs were slow in this many seconds. By then, the other voters have
+/// reported their sync times.
 const YIELD_SECONDS: usize = 5;
-/// A leader cancels a transfer after this time. A successor has to sync its own vote before that.
+/// A leader cancels a transfer of its leadership after this many milliseconds. The successor has to sync its own vote
+/// before that.
 const TRANSFER_MS: u32 = 500;
 
 impl Peers {

@@ -39,9 +39,9 @@ const BUSY_STALL: Duration = Duration::from_millis(750);
 const BUSY_FOR: Duration = Duration::from_secs(2);
 /// Shorter round trips count as no distance.
 const NEAR: Duration = Duration::from_millis(10);
-/// The round trips of a new link that give a first idea of its distance.
+/// The number of round trips on a new link that give a first estimate of its distance.
 const FEW_SAMPLES: usize = 4;
-/// Up to this round trip, no voter is far.
+/// Up to this round-trip time in milliseconds, no voter counts as far away.
 const FAR_MS: u16 = 20;
 /// A node reports the sync time that its disk has reached in at least this many seconds, unless that time is below
 /// [`FAR_MS`].
@@ -50,7 +50,8 @@ const SLOW_SECONDS: u8 = 3;
 const MUTUAL_PINGS: Duration = Duration::from_millis(1400);
 /// Interval between the pings of a link that are only for reports.
 const RARE_PINGS: Duration = Duration::from_secs(60);
-/// How long the result of a dial back counts. A peer that can't be dialled asks again sooner.
+/// How long the result of a test whether a peer can be dialled stays valid. A peer that can't be dialled asks for
+/// another test sooner.
 const DIAL_COUNTS_FOR: Duration = Duration::from_secs(90);
 
 /// A node's links that are unsteady or slow, each with the peer at its other end. See [`Ping::poor_links`].
@@ -145,7 +146,7 @@ impl Peers {
         self.records.iter().filter(|(_, peer)| peer.link.is_some()).map(|(node, _)| *node)
     }
 
-    /// Whether this node sends a member a ping or an answer every few heartbeats.
+    /// Whether this node sends a member a ping or a response to a ping every few heartbeats.
     pub(crate) fn exchanges_pings(&self, node: NodeId) -> bool {
         self.replica_nodes.contains_key(&node) && self.samples(node) > 0
     }
@@ -185,7 +186,7 @@ impl Peers {
         self.link(node).map_or(0, |link| link.round_trips.count())
     }
 
-    /// What a node has told of one of its links; `None`: it is not linked with this node.
+    /// The quality that the node `by` has reported for its link with `of`. `None`: `by` is not linked with this node.
     fn told(&self, by: NodeId, of: NodeId) -> Option<LinkQuality> {
         let links = if by == self.me { &self.poor_links } else { &self.link(by)?.poor_links };
         Some(links.iter().find(|(node, _)| *node == of).map_or_default(|(_, quality)| *quality))
@@ -201,7 +202,8 @@ impl Peers {
         }
     }
 
-    /// The link between two replica peers: in each respect, the worse of what its ends have told.
+    /// The quality of the link between two replica peers: in each respect, the worse of what its two ends have
+    /// reported.
     fn between(&self, one: NodeId, other: NodeId) -> LinkQuality {
         let [one, other] = [self.told(one, other), self.told(other, one)].map(Option::unwrap_or_default);
         LinkQuality {
@@ -222,7 +224,8 @@ impl Peers {
         self.ping(node, now);
     }
 
-    /// The end of a link is a break, unless the peer has announced a stop or shares no partition with this node.
+    /// Handles the end of a link. It counts as a break, unless the peer has announced a stop or shares no partition
+    /// with this node.
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         if let Some(peer) = self.records.get_mut(&node)
             && peer.link.take().is_some_and(|link| !link.is_stopping)
@@ -265,7 +268,7 @@ impl Peers {
         self.replica_nodes = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
     }
 
-    /// The longest that distance and the latest syncs make a commit of this node take.
+    /// The longest time that a commit led by this node should take, given the round-trip times and the latest syncs.
     pub(crate) fn commit_time(&self) -> Duration {
         self.led_voters.iter().map(|voters| self.commit_time_of(voters)).max().unwrap_or_default()
     }
@@ -298,7 +301,8 @@ impl Peers {
         }
     }
 
-    /// Raft's heartbeats go out now, and were `due` then. If this node is late itself, all its links have stalled.
+    /// Sends the pings that go with Raft's heartbeats, which were scheduled for `due`. If this node is late itself, all
+    /// its links count as stalled.
     pub(crate) fn beat(&mut self, due: Timestamp, now: Timestamp) {
         self.settled_beats += 1;
         self.syncs.expire(now);
@@ -347,7 +351,7 @@ impl Peers {
         link.round_trips.note(took, is_busy);
         link.base_round_trip.note(took, is_busy);
         link.answered_ping = Some(sent);
-        // Only the answer to the latest ping counts, so that pings don't multiply.
+        // Only the response to the latest ping counts, so that pings don't multiply.
         let may_be_longer = sent == link.pinged_at
             && took > link.base_round_trip.get() + Duration::from_millis(FAR_MS.into());
         if is_stall(delay, is_busy) && self.replica_nodes.contains_key(&from) && history.note_stall(sent, now)
@@ -363,7 +367,7 @@ impl Peers {
         }
     }
 
-    /// Judges the links with all replica peers.
+    /// Updates `poor_links` from the state of this node's disk and of its links with all replica peers.
     fn review(&mut self, now: Timestamp) {
         let unknown = Peer::default();
         let judge = |node: &NodeId| (*node, self.records.get(node).unwrap_or(&unknown).quality(now));
@@ -380,7 +384,7 @@ impl Peers {
         self.poor_links = poor;
     }
 
-    /// Whether a linked member has yet to answer a ping from this time or later. Sends one if needed.
+    /// Whether a linked member has yet to respond to a ping that was sent at `since` or later. Sends a ping if needed.
     pub(crate) fn awaits_answer(&mut self, node: NodeId, since: Timestamp, now: Timestamp) -> bool {
         let Some(link) = self.link(node) else { return false };
         let is_awaited = link.answered_ping.is_some_and(|sent| sent < since);
@@ -428,7 +432,7 @@ impl Peers {
         })
     }
 
-    /// All records. `led` has the owner and the voters of each partition that this node leads.
+    /// A report on every peer. `led` has the owner and the voters of each partition that this node leads.
     pub(crate) fn report(&self, led: &[(NodeId, Vec<NodeId>)], now: Timestamp) -> Vec<PeerView> {
         let view = |(&node, peer): (_, &Peer)| {
             let is_linked = peer.link.is_some();

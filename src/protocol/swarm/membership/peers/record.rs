@@ -9,20 +9,23 @@ use roundtable_core::time::Timestamp;
 /// A link becomes unsteady with this many stalls within [`STALL_WINDOW`]. Breaks count too, the first as two.
 const STALLS: usize = 4;
 const STALL_WINDOW: Duration = Duration::from_secs(10);
-/// It also becomes unsteady with this many breaks within [`RECENT`]. So a restart or two cost nothing.
+/// A link also becomes unsteady with this many breaks within [`RECENT`]. So one or two restarts of a peer have no
+/// effect.
 const BREAKS: usize = 3;
-/// How long a fault counts.
+/// How long a stall or break of a link counts as recent.
 const RECENT: Duration = Duration::from_secs(40);
-/// The most faults that are kept, per peer.
+/// The most stalls and breaks that are remembered for one peer.
 const MAX_FAULTS: usize = 64;
 /// How long an unsteady link must work to be steady again. Doubles with each relapse, up to [`MAX_PROBATION`].
 const PROBATION: Duration = Duration::from_secs(8);
 const MAX_PROBATION: Duration = Duration::from_secs(256);
-/// After this time without a fault, a relapse counts as the first.
+/// After this time without a stall or break, a link's history is forgotten, so its next probation is the shortest
+/// again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
-/// The round trips that are kept, per link: those of about 6 s.
+/// The number of round-trip times that are kept for a link, which covers about 6 s.
 pub(super) const SAMPLES: usize = 16;
-/// The seconds with syncs that are kept. Idle seconds prove nothing, so they don't count.
+/// The number of seconds whose longest sync is kept. Seconds without a sync say nothing about the disk, so they don't
+/// count.
 const SYNC_SECONDS: usize = 60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +45,8 @@ pub(super) struct FaultHistory {
 }
 
 impl FaultHistory {
-    /// Something was held up from `began` until now. One pause delays several pings, and counts once: returns whether
-    /// this stall is a new one.
+    /// Records a stall that lasted from `began` until now. One pause delays several pings, but counts only once.
+    /// Returns whether this stall is a new one.
     pub(super) fn note_stall(&mut self, began: Timestamp, now: Timestamp) -> bool {
         let is_new = self.faults.back().is_none_or(|(ended, _)| *ended <= began);
         if is_new {
@@ -56,7 +59,8 @@ impl FaultHistory {
         self.note(Fault::Break, now);
     }
 
-    /// The link is up again. The time without one has proved nothing, so a probation that it interrupted starts anew.
+    /// Notes that the link is up again. The time without a link has proved nothing, so a probation that the break
+    /// interrupted starts again.
     pub(super) fn note_return(&mut self, now: Timestamp) {
         if self.within(RECENT, now).next().is_some_and(|(broke, _)| self.is_unsteady(broke)) {
             self.unsteady_until = now + self.probation;
@@ -81,7 +85,7 @@ impl FaultHistory {
         }
     }
 
-    /// The latest first.
+    /// The faults within this window of time, the latest first.
     fn within(&self, window: Duration, now: Timestamp) -> impl Iterator<Item = (Timestamp, Fault)> {
         self.faults.iter().rev().copied().take_while(move |(at, _)| now.since(*at) < window)
     }
@@ -105,7 +109,7 @@ impl FaultHistory {
 pub(super) struct RoundTrips(VecDeque<Duration>);
 
 impl RoundTrips {
-    /// A busy node's queues may never be empty, so its round trips don't raise the shortest.
+    /// Records a round trip. A busy node's queues may never be empty, so its round trips don't raise the shortest time.
     pub(super) fn note(&mut self, took: Duration, is_busy: bool) {
         let took = self.shortest().filter(|_| is_busy).map_or(took, |shortest| shortest.min(took));
         if self.0.len() == SAMPLES {
@@ -164,7 +168,7 @@ impl BaseRoundTrip {
 pub(super) struct SyncTimes(VecDeque<(Timestamp, Duration)>);
 
 impl SyncTimes {
-    /// A sync has ended. It counts for each second that it took.
+    /// Records a finished sync. A long sync counts once for each second that it took.
     pub(super) fn note(&mut self, took: Duration, now: Timestamp) {
         if let Some((_, longest)) = self.0.back_mut().filter(|(began, _)| now.since(*began).as_secs() == 0) {
             *longest = took.max(*longest);
@@ -175,7 +179,7 @@ impl SyncTimes {
         self.0.drain(..self.0.len().saturating_sub(SYNC_SECONDS));
     }
 
-    /// Forgets what is older than any probation.
+    /// Forgets the syncs that are older than the longest probation of a link.
     pub(super) fn expire(&mut self, now: Timestamp) {
         self.forget(self.0.partition_point(|(began, _)| now.since(*began) >= MAX_PROBATION));
     }
@@ -200,7 +204,8 @@ impl SyncTimes {
         self.0.len()
     }
 
-    /// The time that a sync has reached in this many seconds, or in all if there are fewer.
+    /// The sync time that was reached or exceeded in this many of the recorded seconds, or in all of them if there are
+    /// fewer.
     pub(super) fn reached_in(&self, seconds: usize) -> Duration {
         let mut times: Vec<_> = self.0.iter().map(|(_, took)| *took).collect();
         times.sort_unstable();

@@ -534,7 +534,7 @@ fn raft(kind: RaftKind, term: u64, entries: Vec<LogEntry>) -> Body {
     })
 }
 
-/// Gossip as it travels: what `membership` encodes.
+/// Gossip as it travels: what `roundtable-gossip` encodes.
 #[derive(Serialize)]
 #[allow(dead_code, reason = "the variants have the places that they have on the wire")]
 enum Gossip {

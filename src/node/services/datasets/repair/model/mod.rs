@@ -1,5 +1,6 @@
-//! A seeded model of datasets. It runs the real ledger, index, verdict and confirmation, with disks and a network in
-//! memory. Nodes crash, lose their disks, fill up and leave; blocks go bad; datasets are deleted and replaced; and each node learns of a new ring late.
+//! A seeded model of datasets. It runs the real repair state, index, verdict and confirmation, with disks and a network
+//! in memory. Nodes crash, lose their disks, fill up and leave; blocks go bad; datasets are deleted and replaced; and
+//! each node learns of a new ring late.
 //!
 //! It checks these properties:
 //!

@@ -1,4 +1,4 @@
-//! A node of the model: the real index and ledger, on a disk in memory.
+//! A node of the model: the real index and repair state, on a disk in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub(super) struct InFlight {
 pub(super) struct Process {
     pub(super) index: BlockIndex,
     pub(super) ledger: RepairState,
-    /// What the node's core knows. It may lag behind the swarm.
+    /// What the node's `Protocol` knows. It may lag behind the swarm.
     pub(super) situation: RepairContext,
     pub(super) in_flight: Vec<InFlight>,
     pub(super) given_up: GivenUp,
@@ -88,7 +88,7 @@ impl Process {
         }
     }
 
-    /// Begins the ledger's next tasks, and returns them.
+    /// Begins the repair state's next tasks, and returns them.
     pub(super) fn begin_tasks(&mut self, now: Timestamp) -> Vec<Task> {
         let tasks = self.ledger.tasks(now);
         self.in_flight.extend(tasks.iter().cloned().map(|task| InFlight {

@@ -16,7 +16,7 @@ use roundtable_protocol::StrandedBlocks;
 use roundtable_wire::{BlockRefusal, CopyGroup, MAX_COPY_GROUPS, PeerBlocks};
 
 impl RepairState {
-    /// Begins to bring the count up to date. Note the index and the situation first.
+    /// Begins to bring the count up to date. Note the index and the `RepairContext` first.
     pub(in super::super) fn begin_count(&mut self, afresh: bool, now: Timestamp) {
         for dataset in self.datasets.values_mut().filter(|_| !planted(Mutation::NewDatasetNotCounted)) {
             dataset.existence.doubt(now);

@@ -176,7 +176,7 @@ impl RepairState {
         }
     }
 
-    /// Drops each block whose witnesses have all verified it, if the situation still asks for that.
+    /// Drops each block whose witnesses have all verified it, if the `RepairContext` still asks for that.
     fn note_verified(&mut self, checksums: &BTreeMap<(BlockId, NodeId), Option<u32>>, now: Timestamp) {
         let (mut dropped, mut kept) = (Vec::new(), Vec::new());
         for block in checksums.keys().map(|(block, _)| *block).collect::<BTreeSet<_>>() {

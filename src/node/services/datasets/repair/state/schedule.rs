@@ -16,7 +16,7 @@ use roundtable_wire::MAX_ASKED_BLOCKS;
 const ROUTINE_REQUEST_INTERVAL: Duration = Duration::from_secs(4);
 /// The most datasets that one task looks up by their names.
 const DATASETS_AT_ONCE: usize = 64;
-/// The most blocks that one task repairs or drops, and the most chores in one.
+/// The most blocks that one task repairs or drops, and the most `DiskTask`s in one.
 const BLOCKS_AT_ONCE: usize = 256;
 /// The most members that are asked at once, and the most that get copies.
 const ASKED_AT_ONCE: usize = 16;
