@@ -11,9 +11,7 @@
 //!
 //! | process | what it does | when | file |
 //! |---|---|---|---|
-//! | a new client or a new node with a ticket or login | enters another swarm than the ticket's | that swarm has the
-//! ticket's swarm among its ancestors, or can't tell, or the ticket's swarm was in memory | this one,
-//! `protocol/same_name/seeds.rs` |
+//! | a new client or a new node with a ticket or login | enters another swarm than the ticket's | that swarm has the ticket's swarm among its ancestors, or can't tell, or the ticket's swarm was in memory | this one, `protocol/same_name/seeds.rs` |
 //! | any client | follows another swarm | a member with data has moved there, which it does only when its own swarm is empty, and so dissolves | this one |
 //! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
 //! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
@@ -21,13 +19,10 @@
 //! | a client that found its node on this machine | dials that node's new port | the runtime directory shows a member of its own swarm there | `connection/follow.rs` |
 //! | a client with a login | dials an address from multicast | the node there names the id of the login's swarm | `connection/follow.rs` |
 //! | a client with the secret of this machine | takes the rotated secret | a node of this machine has it | `net/discovery/rendezvous.rs` |
-//! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has
-//! started on this machine | `node/start/local_nodes.rs`, `connection/follow.rs` |
+//! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has started on this machine | `node/start/local_nodes.rs`, `connection/follow.rs` |
 //! | a member | takes the rotated secret | a member of its swarm sends it | `node/runtime/access.rs` |
-//! | a member | joins another swarm | its own is empty and dissolves, or all other members have left |
-//! `protocol/same_name/mod.rs` |
-//! | a watch, a waiter for a lock, `register` without a command, `serve` | exits, to be started with a new secret |
-//! nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
+//! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `protocol/same_name/mod.rs` |
+//! | a watch, a waiter for a lock, `register` without a command, `serve` | exits, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
 //! A copy has the name and the secret of its original only if it has taken over: see `backup/original.rs`. A command
 //! chooses its swarm by the rules of `cli/connect/choice.rs`.

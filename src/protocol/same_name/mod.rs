@@ -11,22 +11,12 @@
 //!
 //! | a node meets | who prevails | members | clients | rules |
 //! |---|---|---|---|---|
-//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user
-//! has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a
-//! new client takes the first swarm that responds and that its ticket allows | `search`, `seeds` |
-//! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty
-//! swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or
-//! into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate
-//! `roundtable-node` |
+//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that responds and that its ticket allows | `search`, `seeds` |
+//! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate `roundtable-node` |
 //! | a second swarm, and both have data | the swarm with more members with data, then the older swarm | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `second_swarms` |
-//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But
-//! an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also
-//! those without data | stay while a member of the original responds. A client that has dialled them all in vain
-//! follows the copy | `copies` |
+//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also those without data | stay while a member of the original responds. A client that has dialled them all in vain follows the copy | `copies` |
 //! | a swarm with a newer secret, which refuses the node | that swarm, unless the node's own swarm is not cut off and doesn't know the node that refuses | stay. A node without a swarm creates none | stay | `rivals` |
-//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a
-//! third node, the older process; never a process that has given way before | the other process saves that it has given
-//! way, and links with no member | stay | `twins` of the crate `roundtable-node` |
+//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process; never a process that has given way before | the other process saves that it has given way, and links with no member | stay | `twins` of the crate `roundtable-node` |
 //!
 //! A node's swarm is *cut off* if the node misses at least half of the members with data, and at least a quarter of the
 //! partitions have no leader.
