@@ -1,7 +1,10 @@
-//! The whole node without I/O: links, messages, requests and time go in; messages, responses and events come out.
+//! The logic of a whole node, without I/O. It finds or creates a swarm, and then combines gossip, the ring and
+//! replication to serve requests. Links, messages, requests and the time go in. Messages, responses, writes for the
+//! disk and events come out.
 //!
-//! [`Protocol`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
-//! ([`JoinedMember`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
+//! Start reading at [`Protocol`]. It knows the linked peers and the node's stage: searching for a swarm
+//! ([`SwarmSearch`], in `same_name`), serving in one ([`JoinedMember`], in `swarm`), or gone. The runtime of
+//! `roundtable-node` and the simulator drive it in the same way: they call an input method, then
 //! [`Protocol::poll_output`] until it returns `None`, and [`Protocol::handle_deadline`] at [`Protocol::next_deadline`].
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable`, `roundtable-node` or `roundtable-client`.
@@ -51,13 +54,16 @@ use roundtable_wire::{
 use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
 use swarm::{LastCopies, LeaveProgress};
 
-/// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
-/// They also carry the highest number that any partition has issued.
-/// The node looks for old seals and for an abandoned swarm as often.
+/// The interval between *hellos*, the messages in which a node tells each peer which swarm it is in. They are repeated
+/// because one may be lost in a full queue, and a peer without a hello ignores this node's messages. Hellos also carry
+/// the highest version that any partition has issued. At the same interval, the node checks for old seals, and whether
+/// all other members have left.
 pub const HELLO_INTERVAL: Duration = Duration::from_secs(5);
-/// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
+/// In a large swarm, a member passes on the highest version that any partition has issued at once, if that version has
+/// risen by more than this.
 const LEAP: u64 = 1 << 20;
-/// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
+/// The least time for which a node searches for a new swarm after its first one is gone, because other nodes know a
+/// swarm or are searching too.
 const SECOND_WINDOW: Duration = Duration::from_secs(5);
 /// The most time for the handover after a client's request to stop. One of two voters needs about ten syncs in a row to
 /// give up its vote, and a disk that doesn't count as hanging may take seconds for each.
@@ -68,8 +74,9 @@ pub const REQUESTED_STOP_LIMIT: Duration = Duration::from_secs(60);
 pub struct ProtocolConfig {
     /// Name of the swarm.
     pub name: String,
-    /// The node's own name, for people.
+    /// The node's own name, which is shown to people.
     pub node_name: Option<roundtable_wire::NodeName>,
+    /// The node's labels, such as `role=web`, which it announces to the other members.
     pub labels: Labels,
     /// Which swarms the node may join.
     pub seeds: Seeds,
@@ -77,138 +84,262 @@ pub struct ProtocolConfig {
     pub partitions: PartitionCount,
     /// Replicas of each partition, if this node creates the swarm.
     pub replicas: ReplicaCount,
-    /// This node's share of the ring relative to others; 0: it holds no data, and creates no swarm.
+    /// This node's share of the data, relative to the other members. A node of weight 0 holds no data, and creates no
+    /// swarm.
     pub weight: u32,
     /// In which swarms this node takes a share of the data.
     pub takes_data: TakesData,
-    /// Bytes of memory that its replicas may use.
+    /// The bytes of memory that the node's replicas may use.
     pub memory_limit: u64,
-    /// Bytes of replicas that its container can hold, whatever that limit says.
+    /// The most bytes of replicas that fit into the memory of the node's container. This limit applies even if
+    /// `memory_limit` is higher.
     pub container_limit: u64,
     /// Whether the node creates a swarm if it finds none.
     pub creation: Creation,
     /// How long to look for a swarm before creating one.
     pub discovery_window: Duration,
-    /// How long a dead member keeps its position on the ring. `None`: 30 s, or in memory until a successor joins.
+    /// How long a dead member keeps its position on the ring. `None`: 30 s, but a member that kept its data in memory
+    /// loses its position as soon as another member joins.
     pub replace_after: Option<Duration>,
-    /// Whether keys don't age while their partition is off.
+    /// Whether the times to live of keys pause while their partition is not running.
     pub ignores_time_off: bool,
+    /// How the replicas divide long computations, so that they don't delay requests.
     pub slice_config: roundtable_replication::SliceConfig,
-    /// Where this node listens.
+    /// The multiaddresses at which this node listens.
     pub addresses: Vec<String>,
     /// The ticket with which other nodes join.
     pub ticket: Hidden<String>,
     /// Whether the node keeps its data across a restart.
     pub durable: bool,
-    /// Snapshots of more bytes are written beside the batches: [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
+    /// A snapshot of more than this many bytes is written separately from the batches of log writes. See
+    /// [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
     pub batch_snapshot_bytes: usize,
-    /// The node's incarnation as a member: higher than any before a restart.
+    /// The node's incarnation in gossip. It must be higher than every incarnation from before a restart.
     pub incarnation: u64,
-    /// The level of the binary: the latest, except in the simulator.
+    /// The highest protocol level that this binary supports. That is the latest level, except in the simulator.
     pub binary: Level,
-    /// The level of a swarm that this node creates alone: the latest, except in the simulator.
+    /// The protocol level of a swarm that this node creates alone. That is the latest level, except in the simulator.
     pub founding_level: Level,
     /// The boot id of the machine's kernel, if it has one.
     pub boot: Option<String>,
-    /// The zone, if the node names one.
+    /// The node's zone, if its operator has given it one.
     pub zone: Option<DomainName>,
 }
 
-/// What a node resumes from after a restart.
+/// The state that a node reads from its disk after a restart, in order to return to its swarm.
 #[derive(Debug)]
 pub struct Resume {
+    /// The swarm that the node was a member of.
     pub swarm: SwarmId,
-    /// The number of partitions that it began with.
+    /// The number of partitions that the swarm was created with.
     pub partitions: PartitionCount,
+    /// How far the swarm had got in doubling its partitions.
     pub growth: Growth,
+    /// The operators' decisions about the number of replicas and about removed nodes.
     pub policy: PlacementPolicy,
+    /// The swarm's level: the version of the protocol and formats that it uses.
     pub level: Level,
-    /// Higher than any before the restart.
+    /// The node's new incarnation in gossip, which is higher than every incarnation from before the restart.
     pub incarnation: u64,
+    /// The other members with data that the node knew, and now dials again.
     pub members: Vec<RememberedMember>,
+    /// The machine and zone of each remembered member, including this node.
     pub hosts: Hosts,
+    /// The members' names, the replaced members, and whether this node was still joining.
     pub notes: MemberNotes,
+    /// The logs, snapshots and votes of the node's replicas.
     pub stored: Stored,
     /// Problems found on the disk, as text.
     pub findings: Vec<String>,
 }
 
-/// What would be lost with a node's data of a swarm.
+/// What would be lost if a node deleted everything that it stores for a swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HeldData {
-    /// No replica.
+    /// Nothing would be lost: the node has no replica.
     Nothing,
-    /// Votes, but no data.
+    /// The node has replicas that may vote, but they hold no data.
     EmptyReplicas,
-    /// Data, perhaps the last copy.
+    /// The node holds data, which may be the last copy.
     Data,
 }
 
-/// What the runtime or the simulator must do.
+/// An action that [`Protocol`] asks its caller to carry out. The caller is the node's runtime or the simulator.
 #[derive(Debug)]
 pub enum Output {
     /// Send a message over the link to a peer; it may be lost.
-    Send { to: NodeId, message: Message },
-    /// Persist that the node is in this swarm, before anything else of the swarm.
-    Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
+    Send {
+        /// The peer to send the message to.
+        to: NodeId,
+        /// The message to send.
+        message: Message,
+    },
+    /// Persist that the node is in this swarm, before persisting anything else about the swarm.
+    Begin {
+        /// The swarm that the node has created or joined.
+        swarm: SwarmId,
+        /// The number of partitions that the swarm was created with.
+        partitions: PartitionCount,
+        /// The swarm's protocol level, as far as the node knows it yet.
+        level: Level,
+    },
     /// Persist the swarm's level; report with [`Protocol::level_saved`]. If the disk is full, this output comes again.
     SaveLevel(Level),
-    /// Link only with members of at least this level.
+    /// From now on, link only with members that support at least this protocol level.
     Require(Level),
-    /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
-    Abandon { left: bool, holds: HeldData },
-    /// Persist these members, to look for them after a restart.
-    Remember { members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes },
-    /// Keep this copy of a partition, which a recovery has replaced, before any later [`Output::Persist`].
+    /// Persist that the node is no longer in the swarm. If the node has `left`, delete its identity as well.
+    Abandon {
+        /// Whether the node has left permanently, rather than searching for another swarm.
+        left: bool,
+        /// What would be lost if the node's data of the swarm were deleted.
+        holds: HeldData,
+    },
+    /// Persist these members, so that the node can look for them after a restart.
+    Remember {
+        /// The other members with data.
+        members: Vec<RememberedMember>,
+        /// The machine and zone of each member with data, and of this node.
+        hosts: Hosts,
+        /// The members' names, the replaced members, and whether this node is still joining.
+        notes: MemberNotes,
+    },
+    /// Save this copy of a partition, which a recovery has replaced. It must be saved before any later
+    /// [`Output::Persist`].
     SetAside(Box<roundtable_state_machine::LocalCopy>),
-    /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
+    /// Persist how far the swarm has got in doubling its partitions. The protocol doesn't wait for this write, because
+    /// the replicas and the other members know the growth too.
     Grown(Growth),
-    /// Persist the placement policy. Nothing waits for that: the other members know it, too.
+    /// Persist the placement policy. The protocol doesn't wait for this write, because the other members know the
+    /// policy too.
     SavePolicy(PlacementPolicy),
     /// Persist these writes; report with [`Protocol::persisted`].
-    Persist { batch: u64, writes: Vec<roundtable_replication::Write> },
-    /// Write this snapshot without delaying the writes above; report with [`Protocol::saved`].
+    Persist {
+        /// The number of this batch of writes, by which the caller reports it as persisted.
+        batch: u64,
+        /// The changes to the replicas' stored state, in order.
+        writes: Vec<roundtable_replication::Write>,
+    },
+    /// Write this large snapshot without delaying the writes of [`Output::Persist`]; report with [`Protocol::saved`].
     Save(roundtable_replication::LargeSnapshot),
-    /// This snapshot is not needed any more.
+    /// The snapshot of the [`Output::Save`] with this id is no longer needed.
     Discard(u64),
-    /// Answer a request.
-    Respond { request_id: u64, response: Response },
-    /// Forward a request, and answer with its response. A spare member is dialled first.
-    Forward { request_id: u64, to: NodeId, request: Box<Request> },
+    /// Send the response to a request.
+    Respond {
+        /// The id with which the request was passed to [`Protocol::request`].
+        request_id: u64,
+        /// The response to send to the caller.
+        response: Response,
+    },
+    /// Forward a request to another member, and respond with that member's response. If the member is spare, and so has
+    /// no link, dial it first.
+    Forward {
+        /// The id with which the request was passed to [`Protocol::request`].
+        request_id: u64,
+        /// The member to forward the request to.
+        to: NodeId,
+        /// The request to forward.
+        request: Box<Request>,
+    },
     /// Ask a linked member for its status, and report with [`JoinedMember::note_disk_of`] whether it has a data directory.
-    AskForDisk { node: NodeId },
+    AskForDisk {
+        /// The member to ask.
+        node: NodeId,
+    },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Protocol::note_origin`].
-    AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
-    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Protocol::note_descent`].
-    AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
-    /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
+    AskForOrigin {
+        /// The node to ask.
+        node: NodeId,
+        /// The swarm of the node that is asked.
+        theirs: SwarmId,
+        /// This node's swarm.
+        ours: SwarmId,
+    },
+    /// Ask a linked node whether its swarm is a successor of one of the `wanted` swarms, by a restore or because that
+    /// swarm dissolved into it; report with [`Protocol::note_descent`].
+    AskForDescent {
+        /// The node to ask.
+        node: NodeId,
+        /// The swarm of the node that is asked.
+        swarm: SwarmId,
+        /// The swarms that this node's tickets name.
+        wanted: BTreeSet<SwarmId>,
+    },
+    /// With `Some`, persist that this node has given way to a twin (a second process with the same node id), and link
+    /// with no member. With `None`, persist that the node serves again.
     SaveTwin(Option<roundtable_wire::SwarmConflict>),
-    /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
-    ShareAccess { node: NodeId },
+    /// This node and a linked node are now in the same swarm, so they may merge their access lists and their lists of
+    /// the swarm's ancestors.
+    ShareAccess {
+        /// The linked node that is in the same swarm.
+        node: NodeId,
+    },
     /// Keep a link to this member.
-    Keep { node: NodeId, addresses: Vec<String> },
-    /// Keep no link to this member, but dial it for a request.
-    Spare { node: NodeId, addresses: Vec<String> },
-    /// Link with a spare member for a while. An existing link counts as used.
-    Dial { node: NodeId },
-    /// Send a message if no request has used the link lately.
-    SendIfUnused { to: NodeId, message: Message },
-    /// Close the link if no request has used it lately.
-    CloseIfUnused { node: NodeId },
-    /// Whether the link must soon end if the peer falls silent, even while no request uses it. A new link is watched.
-    Watch { node: NodeId, is_watched: bool },
-    /// Keep no links to this node.
-    Forget { node: NodeId },
+    Keep {
+        /// The member to stay linked with.
+        node: NodeId,
+        /// The multiaddresses at which to dial the member.
+        addresses: Vec<String>,
+    },
+    /// Keep no permanent link to this member, but dial it when a request needs it.
+    Spare {
+        /// The member that needs no permanent link.
+        node: NodeId,
+        /// The multiaddresses at which to dial the member.
+        addresses: Vec<String>,
+    },
+    /// Link for a while with a member to which this node keeps no permanent link. If a link exists already, it counts
+    /// as just used.
+    Dial {
+        /// The member to dial.
+        node: NodeId,
+    },
+    /// Send a message to a peer, unless a request has recently used the link with that peer.
+    SendIfUnused {
+        /// The peer to send the message to.
+        to: NodeId,
+        /// The message to send.
+        message: Message,
+    },
+    /// Close the link with a peer, unless a request has recently used it.
+    CloseIfUnused {
+        /// The peer whose link may be closed.
+        node: NodeId,
+    },
+    /// Set whether the link with a peer is *watched*: a watched link is closed soon after the peer falls silent, even
+    /// while no request uses it. A new link is watched.
+    Watch {
+        /// The peer at the other end of the link.
+        node: NodeId,
+        /// Whether to close the link soon after the peer falls silent.
+        is_watched: bool,
+    },
+    /// Stop dialling this node, and keep no link to it.
+    Forget {
+        /// The node to stop dialling.
+        node: NodeId,
+    },
     /// Report an event to the application that runs the node.
     Event(NodeEvent),
-    /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
-    /// break all seals; report with [`Protocol::attempt_ended`].
-    Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
+    /// Seal all partitions of this swarm, so that they accept no writes. The `purpose` is either to dissolve the swarm
+    /// into another one or, unless it has dissolved already, to remove the seals of an unfinished attempt. Report with
+    /// [`Protocol::attempt_ended`].
+    Seal {
+        /// This node's swarm, whose partitions are sealed.
+        from: SwarmId,
+        /// The number of partitions of the swarm that is sealed.
+        partitions: u32,
+        /// The swarm that the sealed swarm is, or was, to dissolve into.
+        into: SwarmId,
+        /// A random number that tells the seals of this attempt from those of other attempts.
+        attempt: u128,
+        /// Whether to dissolve the swarm, or only to remove old seals.
+        purpose: SealPurpose,
+    },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
     Left,
 }
 
-/// The stage of a node's life.
+/// Whether a node is searching for a swarm, serves in one, or has left.
 #[derive(Debug)]
 enum Stage {
     Searching(Box<SwarmSearch>),
@@ -216,38 +347,44 @@ enum Stage {
     Left,
 }
 
-/// A node without I/O.
+/// The logic of one node, as a state machine without I/O. The caller passes in links, messages, requests and the time,
+/// and carries out each [`Output`].
 #[derive(Debug)]
 pub struct Protocol {
     me: NodeId,
     config: ProtocolConfig,
     rng: StdRng,
     started: Timestamp,
-    /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
+    /// The linked nodes, each with its last hello: the message that says which swarm it is in. Clients are not listed,
+    /// because a node may have thousands.
     peers: VecMap<NodeId, Option<Hello>>,
-    /// The level of the link with each of them.
+    /// The protocol level of the link with each linked node.
     link_levels: VecMap<NodeId, Level>,
     stage: Stage,
-    /// Whether the swarm is not known to hold a key; see `same_name`.
+    /// Whether the swarm seems empty: this node doesn't know that it holds any key. Only an empty swarm may dissolve
+    /// into another one (see `same_name`).
     empty: bool,
     next_hello: Timestamp,
-    /// The peers whose hello waits for a ping: see [`Protocol::repeat_hellos`].
+    /// The peers whose repeated hello is held back, so that it can share a packet with the next ping. See
+    /// [`Protocol::repeat_hellos`].
     unrepeated: BTreeSet<NodeId>,
     /// Whether the last check found that all other members left without handing over data.
     deserted: bool,
     same_name: SameName,
-    /// The directory of a stopped node that keeps this node from creating its first swarm.
+    /// The data directory of a stopped node that belongs to a swarm with the same name. While this is set, this node
+    /// stops instead of creating its first swarm.
     namesake: Option<PathBuf>,
     member_waits: MemberWaits,
-    /// After a client's request to stop: when the node stops even if it has not handed over.
+    /// After a client has asked the node to stop, the time at which it stops even if it has not handed over its
+    /// leaderships and votes.
     stop_by: Option<Timestamp>,
-    /// The last reported date, in milliseconds of Unix time.
+    /// The wall clock's time as the caller last reported it, in milliseconds of Unix time.
     unix_ms: u64,
-    /// The nodes that are shut out for good.
+    /// The nodes that were permanently expelled from the swarm.
     expelled: BTreeSet<NodeId>,
-    /// The last reported status of the disk.
+    /// The status of the disk, as the caller last reported it.
     storage: Option<StorageStatus>,
-    /// The last reported counts.
+    /// The metrics of requests, as the caller last reported them. `jobs` has those of jobs.
     requests: Vec<RequestMetrics>,
     jobs: Vec<JobMetrics>,
     outputs: VecDeque<Output>,
@@ -324,7 +461,8 @@ impl Protocol {
         self.serve(swarm, now);
     }
 
-    /// Whether the node may create the swarm: not while another node on this machine does. Holds until it is in one.
+    /// Sets whether the node may create the swarm, which it may not while another node on this machine does. The
+    /// setting holds until the node is in a swarm.
     pub fn set_may_create(&mut self, may_create: bool) {
         if let Stage::Searching(search) = &mut self.stage
             && self.config.creation == Creation::WhenAllowed
@@ -335,12 +473,13 @@ impl Protocol {
         }
     }
 
-    /// A stopped node has the data of a swarm with this name in this directory. So this node ends if it would create one.
+    /// Notes the directory of a stopped node that has the data of a swarm with this name. This node then stops instead
+    /// of creating a swarm.
     pub fn set_namesake(&mut self, directory: Option<PathBuf>) {
         self.namesake = directory;
     }
 
-    /// A node has answered at an address that the user gave.
+    /// Notes that a node has responded at an address that the user gave, so this node may join its swarm.
     pub fn reached(&mut self, node: NodeId) {
         self.config.seeds.add_node(node);
         if let Stage::Searching(search) = &mut self.stage {
@@ -353,14 +492,16 @@ impl Protocol {
         matches!(self.stage, Stage::Searching(_)) && self.config.creation == Creation::Never
     }
 
-    /// While the node has no swarm, asks whether the network is about to report a node, beside so many linked ones.
+    /// While the node has no swarm, asks whether discovery has found a node that was not dialled yet. `has_untried`
+    /// gets the number of linked nodes.
     pub fn note_untried(&mut self, has_untried: impl FnOnce(usize) -> bool) {
         if let Stage::Searching(search) = &mut self.stage {
             search.has_untried = has_untried(self.peers.len());
         }
     }
 
-    /// The machine of a node has refused a connection. The other members hear of it, if it is evidence of a crash.
+    /// Notes that the machine of `node` has refused a connection. If that is evidence of a crash, the other members are
+    /// told.
     pub fn port_closed(&mut self, node: NodeId, now: Timestamp) {
         let Stage::Serving(ours) = &mut self.stage else { return };
         if ours.port_closed(self.me, node, now) {
@@ -371,14 +512,15 @@ impl Protocol {
         }
     }
 
-    /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
+    /// Notes that `node` has accepted this node's connection. A link follows, or a call of
+    /// [`not_linked`](Self::not_linked).
     pub fn answered(&mut self, node: NodeId, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage {
             search.answered(node, now);
         }
     }
 
-    /// The connection to a node did not become a link.
+    /// Notes that the connection to `node` did not become a link.
     pub fn not_linked(&mut self, node: NodeId, now: Timestamp) {
         match &mut self.stage {
             Stage::Searching(search) => search.not_linked(node),
@@ -387,7 +529,8 @@ impl Protocol {
         }
     }
 
-    /// A node answered, but didn't let this node in; `report` says so. `is_proven`: it has the swarm's name and secret.
+    /// Notes that a node responded, but didn't let this node in. `report` is the event for the user. `is_proven`: the
+    /// other node has proved that it has the swarm's name and secret.
     pub fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp, report: NodeEvent) {
         if let Stage::Searching(search) = &mut self.stage
             && search.found_busy(node, is_proven, now)
@@ -396,7 +539,7 @@ impl Protocol {
         }
     }
 
-    /// A link to another node is up.
+    /// Handles a new link to another node, and sends that node a hello.
     pub fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
@@ -409,7 +552,7 @@ impl Protocol {
         self.outputs.push_back(Output::Send { to: node, message: hello });
     }
 
-    /// The link to another node is gone.
+    /// Handles the end of the link to another node.
     pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.link_levels.remove(&node);
         self.unrepeated.remove(&node);
@@ -423,7 +566,7 @@ impl Protocol {
         }
     }
 
-    /// A message from a linked node. Messages from clients and from other swarms are dropped.
+    /// Handles a message from a linked node. Messages from clients and from other swarms are dropped.
     pub fn message(&mut self, from: NodeId, message: Message, now: Timestamp) {
         let Some(hello) = self.peers.get(&from) else { return };
         let their_swarm = hello.as_ref().and_then(Hello::swarm);
@@ -432,7 +575,7 @@ impl Protocol {
             Message::Dissolved { from: ours, into } if Some(ours) == self.swarm_id() => {
                 return self.hear_of_dissolving(from, into, now);
             }
-            // Before a hello, it says that the peer is cut off. That concerns only a new node.
+            // Before a hello, this message says that the peer is cut off from its swarm. That concerns only a new node.
             Message::OtherSwarm { size, .. } if hello.is_none() => {
                 if let (SwarmSize::CutOff, Stage::Searching(search)) = (SwarmSize::of(size), &mut self.stage)
                 {
@@ -451,7 +594,7 @@ impl Protocol {
         }
     }
 
-    /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same request id follows.
+    /// Handles a request. An [`Output::Respond`] or [`Output::Forward`] with the same request id follows.
     pub fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
         let response = match *request {
             Request::Node(NodeRequest::ListMembers(ListMembers { known: Some(known) })) => {
@@ -470,7 +613,8 @@ impl Protocol {
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 
-    /// Hands over everything and leaves, because the process ends. [`Output::Left`] follows when that is done.
+    /// Hands over everything and leaves, because the process is about to exit. [`Output::Left`] follows when that is
+    /// done.
     pub fn leave(&mut self, now: Timestamp) {
         self.leave_with(LastCopies::End, now);
     }
@@ -483,14 +627,15 @@ impl Protocol {
         }
     }
 
-    /// All batches of [`Output::Persist`] up to this one are on the disk, which took up to `longest_sync` for each.
+    /// Notes that all batches of [`Output::Persist`] up to `batch` are on the disk. Each sync took at most
+    /// `longest_sync`.
     pub fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.persisted(batch, longest_sync, now);
         }
     }
 
-    /// The level of an [`Output::SaveLevel`] is on the disk, or the node has none.
+    /// Notes that the level of an [`Output::SaveLevel`] is on the disk. A node without a disk reports this too.
     pub fn level_saved(&mut self, level: Level, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.level_saved(level, now);
@@ -498,14 +643,14 @@ impl Protocol {
         self.shut_out_older();
     }
 
-    /// The snapshot of an [`Output::Save`] is on the disk.
+    /// Notes that the snapshot of an [`Output::Save`] is on the disk.
     pub fn saved(&mut self, id: u64, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.saved(id, now);
         }
     }
 
-    /// The disk is full, or has free space again.
+    /// Sets whether the disk is full.
     pub fn set_full(&mut self, full: bool) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.set_full(full);
@@ -514,7 +659,7 @@ impl Protocol {
         self.outputs.push_back(Output::Event(event));
     }
 
-    /// The disk has stalled, or works again.
+    /// Sets whether the disk has stalled.
     pub fn set_stalled(&mut self, stalled: bool) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.set_stalled(stalled);
@@ -544,7 +689,7 @@ impl Protocol {
         }
     }
 
-    /// The store needs a snapshot of a partition, to truncate its log.
+    /// Requests a snapshot of a partition, which the store needs in order to truncate its log.
     pub fn persist_snapshot(&mut self, partition: PartitionId) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.persist_snapshot(partition);
@@ -570,7 +715,8 @@ impl Protocol {
         }
     }
 
-    /// The node stops after its next outputs. They save what it knows as committed, for stale reads after its restart.
+    /// Makes the next outputs save which log entries the node knows to be committed, so that it can serve stale reads
+    /// after a restart. Call it just before the node stops.
     pub fn save_commits(&mut self, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.save_commits(now);
@@ -585,8 +731,8 @@ impl Protocol {
         }
     }
 
-    /// Whether a requested stop need not wait any longer. A full disk may never store the handover, and its operator may
-    /// be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
+    /// Whether a requested stop doesn't have to wait any longer. A full disk may never store the handover, and its
+    /// operator may be stopping the node in order to enlarge it. The shutdown still makes its own short attempt.
     fn is_ready_to_stop(&self) -> bool {
         matches!(&self.stage, Stage::Serving(swarm) if swarm.is_disk_full()) || self.has_handed_over()
     }
@@ -596,7 +742,7 @@ impl Protocol {
         self.config.addresses.iter().any(|known| known == address)
     }
 
-    /// These nodes are shut out for good: no group waits for them.
+    /// Notes the nodes that were permanently expelled. No Raft group waits for them.
     pub fn set_expelled(&mut self, expelled: &BTreeSet<NodeId>) {
         self.expelled.clone_from(expelled);
         if let Stage::Serving(swarm) = &mut self.stage {
@@ -604,12 +750,12 @@ impl Protocol {
         }
     }
 
-    /// The node's ticket has changed.
+    /// Sets the ticket with which other nodes join, after it has changed.
     pub fn set_ticket(&mut self, ticket: Hidden<String>) {
         self.config.ticket = ticket;
     }
 
-    /// The node's listening addresses have changed.
+    /// Sets the node's listening addresses, and announces them if they have changed.
     pub fn set_addresses(&mut self, addresses: Vec<String>, now: Timestamp) {
         if self.config.addresses == addresses {
             return;
@@ -621,7 +767,7 @@ impl Protocol {
         self.say_hello();
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due. Call it at [`Protocol::next_deadline`].
     pub fn handle_deadline(&mut self, now: Timestamp) {
         if self.next_hello <= now {
             self.next_hello = now + HELLO_INTERVAL;
@@ -699,7 +845,7 @@ impl Protocol {
         }
     }
 
-    /// The swarm that this node serves in.
+    /// The node's state as a member of a swarm. `None`: it is searching for one, or has left.
     pub fn serving(&mut self) -> Option<&mut JoinedMember> {
         match &mut self.stage {
             Stage::Serving(swarm) => Some(swarm),
@@ -920,8 +1066,8 @@ impl Protocol {
         }
     }
 
-    /// Repeats the hello to all peers. It waits for a packet that goes anyway, if there will be one soon: that of a ping.
-    /// If none has come since the last round, it goes alone.
+    /// Repeats the hello to all peers. If a ping will soon go to a peer, the hello waits to share that packet. If no
+    /// ping has gone since the last round, the hello is sent alone.
     fn repeat_hellos(&mut self) {
         for node in self.peers.keys().copied().collect::<Vec<_>>() {
             let may_wait = self.serving().is_some_and(|swarm| swarm.exchanges_pings(node));

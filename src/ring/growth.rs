@@ -1,15 +1,17 @@
 //! How a swarm doubles its partitions, and how partitions are named before and after that.
 //!
-//! A swarm begins with its *base* of partitions. Each time it grows, every partition is split: it keeps the lower half of
-//! its arc, and a new one, its *child*, gets the upper half. The *depth* counts the splits.
+//! The number of partitions that a swarm begins with is its *base*. Each partition covers an arc of the circle of key
+//! hashes. Each time the swarm grows, every partition is split: it keeps the lower half of its arc, and a new one, its
+//! *child*, gets the upper half. The *depth* counts the splits.
 //!
 //! So a partition has two names. Its *number* is its position on the circle at one depth: users and released clients
-//! see that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At
-//! depth 0, a partition's number and id are the same.
+//! see the number. Its *id* names its Raft group permanently. Of P partitions, the one with the id p has the child p +
+//! P. At depth 0, a partition's number and id are the same.
 //!
 //! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and the children
 //! move to their own nodes. Every request names its depth. A partition that has split further refuses it, and the
-//! client asks the half that has the key. The retry of a write goes to the parent, which says whether it was applied.
+//! client asks the half that has the key. The retry of a write goes to the parent, which says whether the write was
+//! applied.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,27 +21,29 @@ use roundtable_core::id::PartitionId;
 /// The number of splits after which a single partition has become `MAX_PARTITIONS`.
 const MAX_DEPTH: u32 = MAX_PARTITIONS.ilog2();
 
-/// How far a swarm has grown. It only rises, so members agree on the highest that they hear.
+/// How far a swarm has got in doubling its partitions: twice the number of completed doublings, plus one while a
+/// doubling is in progress. The value only rises, so members agree on the highest one that they hear.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Growth(u8);
 
 impl Growth {
-    /// The state in which all partitions have this depth.
+    /// The state in which all partitions have been split `depth` times.
     pub fn at(depth: u8) -> Self {
         Self(depth.saturating_mul(2))
     }
 
-    /// The state in which partitions are being split to this depth. All have reached the depth before it.
+    /// The state in which partitions are being split for the `depth`th time. All of them have completed the split
+    /// before that.
     pub fn towards(depth: u8) -> Self {
         Self(depth.saturating_mul(2).saturating_sub(1))
     }
 
-    /// The depth that all partitions have reached.
+    /// The number of splits that all partitions have completed.
     pub fn depth(self) -> u8 {
         self.0 / 2
     }
 
-    /// The depth that all partitions shall have.
+    /// The number of splits that all partitions will have completed when the current doubling, if any, has ended.
     pub fn target(self) -> u8 {
         self.0.div_ceil(2)
     }
@@ -50,7 +54,8 @@ impl Growth {
     }
 }
 
-/// The partitions of a swarm at one depth.
+/// How the circle of key hashes is divided into partitions: the number of partitions that the swarm began with, and the
+/// *depth*, which is how many times they have been doubled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Division {
     base: u32,
@@ -64,13 +69,14 @@ impl From<PartitionCount> for Division {
 }
 
 impl Division {
-    /// The division of a swarm with so many `partitions` at this depth. `None`: no swarm has that number there.
+    /// The division of a swarm that has this number of `partitions` after `depth` doublings. `None`: no swarm can have
+    /// that number at that depth.
     pub fn of(partitions: u32, depth: u8) -> Option<Self> {
         let base = PartitionCount::new(partitions.checked_shr(depth.into())?).ok()?;
         Self::from(base).at(depth).filter(|division| division.count().get() == partitions)
     }
 
-    /// The same swarm at another depth. `None`: that would be too many partitions.
+    /// The division of the same swarm after `depth` doublings. `None`: that would be too many partitions.
     pub fn at(self, depth: u8) -> Option<Self> {
         (u32::from(depth) <= MAX_DEPTH && self.base << depth <= MAX_PARTITIONS)
             .then_some(Self { depth, ..self })
@@ -91,7 +97,7 @@ impl Division {
         PartitionCount(self.base << self.depth)
     }
 
-    /// All partitions, by their numbers.
+    /// The arcs of all partitions, in their order on the circle.
     pub fn spans(self) -> impl Iterator<Item = Span> {
         (0..self.count().get()).map(move |number| self.span(number))
     }
@@ -106,7 +112,7 @@ impl Division {
         (number.0 < self.count().get()).then(|| self.span(number.0))
     }
 
-    /// The partition with this id. `None`: it comes with a later split, if ever.
+    /// The partition with this id. `None`: only a later split can create it.
     pub fn with_id(self, id: PartitionId) -> Option<Span> {
         let number = || (id.0 % self.base) << self.depth | self.mirrored(id.0 / self.base);
         (id.0 < self.count().get()).then(|| self.span(number()))
@@ -128,16 +134,17 @@ impl Division {
     }
 }
 
-/// A partition at one depth. Ordered by where its arc begins, which no split changes.
+/// A partition's arc of key hashes at one depth, that is, after a given number of doublings. Spans are ordered by where
+/// their arcs begin, which no split changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// The number that it would have at [`MAX_DEPTH`].
+    /// Where the arc begins, given as the number of the partition that would begin there after [`MAX_DEPTH`] doublings.
     start: u32,
     division: Division,
 }
 
 impl Span {
-    /// The division of the ring that this is a part of.
+    /// The division of the circle that this partition belongs to.
     pub fn division(self) -> Division {
         self.division
     }
@@ -147,12 +154,13 @@ impl Span {
         self.division.depth
     }
 
-    /// Its place on the ring among the partitions of its depth. Despite its type, this is not its [id](Self::id).
+    /// The partition's place on the circle among the partitions of its depth. Despite its type, this is not the
+    /// partition's [id](Self::id).
     pub fn number(self) -> PartitionId {
         PartitionId(self.start >> (MAX_DEPTH - u32::from(self.depth())))
     }
 
-    /// Its id. After a split, the lower half keeps it.
+    /// The id of the partition's Raft group. After a split, the lower half keeps the id.
     pub fn id(self) -> PartitionId {
         PartitionId((self.start >> MAX_DEPTH) + self.division.base * self.division.mirrored(self.number().0))
     }
@@ -163,19 +171,19 @@ impl Span {
         Some([0, 1].map(|half| next.span(2 * self.number().0 + half)))
     }
 
-    /// The partition that had its arc at an earlier depth.
+    /// The ancestor that contained this partition's arc at an earlier depth.
     #[must_use]
     pub fn before(self, depth: u8) -> Self {
         let depth = depth.min(self.depth());
         Division { depth, ..self.division }.span(self.number().0 >> (self.depth() - depth))
     }
 
-    /// Whether its arc has this position.
+    /// Whether the partition's arc contains this position.
     pub fn holds(self, position: RingPosition) -> bool {
         self.division.holding(position) == self
     }
 
-    /// The first 64 bits of the position at which its arc begins.
+    /// The first 64 bits of the position at which the partition's arc begins.
     pub fn first_position(self) -> u64 {
         self.division.count().start_of(self.number())
     }

@@ -1,5 +1,5 @@
 //! A cache of the last rings that this process has built. A ring of a thousand partitions or members takes milliseconds
-//! to build, and every task that moves a block needs the same one.
+//! to build, and every task that moves a dataset block needs the same ring.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -9,7 +9,8 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 
-/// The number of rings in the cache: that of the partitions and the two of the blocks, each before and after a change.
+/// The number of rings in the cache: the ring of the partitions and the two rings of the dataset blocks, each before
+/// and after a change of the members.
 const KEPT: usize = 6;
 
 /// The arguments from which a ring is built.

@@ -1,4 +1,8 @@
-//! The replicated state machine of one partition: a deterministic function of its log.
+//! The data of one partition: its keys, locks, sessions, transactions and datasets, and the rules by which commands
+//! change them. This is the state machine that Raft replicates, so it is a deterministic function of the partition's
+//! log.
+//!
+//! Start reading at [`StateMachine::apply`]. [`Operation`] lists the writes, and [`Query`] lists the reads.
 //!
 //! **Guarantee.** Replicas that applied the same commands at the same indexes are equal, byte for byte in their
 //! [`StateMachine::snapshot`]s, and gave the same replies. So nothing here reads a clock, uses randomness, or depends
@@ -289,6 +293,9 @@ impl StateMachine {
     }
 
     /// Reads the whole state: see `invariant`.
+    ///
+    /// # Errors
+    /// If an invariant doesn't hold. The error names the first one that is violated.
     pub fn check_invariants(&self) -> Checked {
         let is_empty = self.keys.len() == 0 && self.locks.is_empty() && self.datasets.is_empty();
         ensure!(self.sealed.is_none() || (is_empty && self.fences.is_empty()));
@@ -770,6 +777,7 @@ impl StateMachine {
         self.locks.granted_after(name, token)
     }
 
+    /// Whether the lock with this name has a holder.
     pub fn is_held(&self, lock: &[u8]) -> bool {
         self.locks.changed(lock).is_some()
     }

@@ -1,12 +1,13 @@
-//! Lists of members, exchanged only between nodes whose lists differ.
+//! Compares the lists of members of two nodes, and exchanges the lists only if they differ.
 //!
 //! **Problem.** Gossip repeats each change a limited number of times, so a node that was cut off or is new needs the
-//! whole list. If all pairs of neighbours exchanged it, a start of n nodes would cost n^3 entries.
+//! whole list. If all pairs of neighbours exchanged their lists, a start of n nodes would cost n^3 entries.
 //!
-//! **Method.** On a new link, each side sends its own entry and a [`Fingerprint`] of what it knows of all others. If
-//! the fingerprints differ, the node that knows fewer members offers its list to the other one and gets that one's
-//! list, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few exchanges it knows what most
-//! other nodes know, and the next comparison with them finds no difference. A lost message delays this by one period.
+//! **Method.** On a new link, each side sends its own entry and a [`Fingerprint`] of what it knows about all other
+//! members. If the fingerprints differ, the node that knows fewer members offers its list to the other one and gets the
+//! other list in return, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few exchanges it
+//! knows what most other nodes know, and the next comparison with them finds no difference. A lost message delays this
+//! by one period.
 //!
 //! Two things need no list, because each neighbour's own entry shows them at once: which neighbours are alive, and that
 //! a node which is listed as dead is running.
@@ -21,18 +22,20 @@ use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 
 /// The most nodes to which a node sends its whole list unasked, in each announce period. After that many exchanges, its
-/// list equals those of most other nodes.
+/// list of members equals the lists of most other nodes.
 pub(super) const MAX_OFFERS: usize = 3;
 
-/// How many times a node compares its list with that of a new neighbour, once in each announce period, until they are
-/// equal.
+/// The most times that a node compares its list of members with that of a new neighbour. It compares once in each
+/// announce period, until the lists are equal.
 pub(super) const MAX_COMPARISONS: u8 = 5;
 
-/// The age up to which a departure is spread as gossip. An older one is spread only in exchanges of lists.
+/// The age up to which a member's death or leave is spread as gossip. An older departure is spread only in exchanges of
+/// lists.
 const GOSSIP_DEPARTURES_FOR: Duration = Duration::from_secs(60);
 
 impl Membership {
-    /// Introduces this node to `node`, and lets it compare what both know of all others.
+    /// Introduces this node to `node`, with a fingerprint by which `node` can tell whether their lists of members
+    /// differ.
     pub(super) fn compare(&mut self, node: NodeId, reply: bool) {
         self.ask_for_first_list(node);
         let others = self.fingerprint_without(node);
@@ -104,7 +107,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Applies the entries that are new. Returns `false` if this node has left; it then only tells the sender so.
+    /// Applies the entries of a received list of members that are new. Returns `false` if this node has left, in which
+    /// case it only tells the sender that it has.
     fn learn(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) -> Result<bool, MembershipError> {
         let named: Vec<Identity> = entries.iter().map(|entry| entry.identity.clone()).collect();
         self.check_member_limit(&named)?;

@@ -1,9 +1,10 @@
-//! A node that learns the members without becoming one.
+//! Lets a node learn the swarm's members without becoming a member itself.
 //!
-//! A joiner may need to know the swarm before it can choose its weight, and binaries below level 3 must never hear of a
-//! member of weight 0: they would give it replicas. Such a node *listens*. It sends nothing about itself, probes nobody
-//! and accuses nobody. Members introduce themselves to it every second, as to any linked node that they don't know, and
-//! it asks for their list if the fingerprints differ. All released binaries respond to that request.
+//! A joining node may need to know the swarm before it can choose its weight, and binaries below level 3 must never
+//! hear of a member of weight 0: they would give it replicas. So the joining node first only *listens*. It sends
+//! nothing about itself, probes nobody and accuses nobody. Members introduce themselves to it every second, as to any
+//! linked node that they don't know, and it asks for their list if the fingerprints differ. All released binaries
+//! respond to that request.
 
 use foca::Foca;
 use rand::SeedableRng;
@@ -15,16 +16,17 @@ use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
 use roundtable_core::time::Timestamp;
 
-/// The state of a node that listens.
+/// The state of a node that only listens to gossip: it learns the members, but has not announced itself as one.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
-    /// How many other members were in the fingerprint of the last introduction. `None`: no member has introduced itself
-    /// yet.
+    /// The number of members in the last fingerprint that a member sent to this node, not counting that member and this
+    /// node. `None`: no member has introduced itself yet.
     others: Option<usize>,
 }
 
 impl Membership {
-    /// Begins to listen, with the weight 0. Call it before the first link.
+    /// Makes this node only listen to gossip, with the weight 0 and without becoming a member. Call it before the first
+    /// link.
     pub fn listen(&mut self, now: Timestamp) {
         debug_assert!(self.links.is_empty(), "no member has heard of this node");
         self.listening = Some(Listening::default());
@@ -48,7 +50,8 @@ impl Membership {
         self.listening.is_some()
     }
 
-    /// Whether this node listens, and knows as many members as the last member that introduced itself.
+    /// Whether this node only listens to gossip, and already knows as many members as the last member that introduced
+    /// itself.
     pub fn has_heard_all(&self) -> bool {
         let others = self.listening.as_ref().and_then(|listening| listening.others);
         others.is_some_and(|others| self.records.len() >= others + 2)

@@ -1,4 +1,5 @@
-//! The state machine of membership. It passes inputs to foca, and turns foca's state into our members.
+//! The state machine that keeps the list of members. It passes its inputs to foca, the SWIM library, and turns foca's
+//! state into [`Member`] records.
 
 mod evidence;
 mod exchange;
@@ -66,53 +67,55 @@ pub struct Membership {
     fingerprint: Fingerprint,
     /// The members and joining nodes that have a link with this node.
     links: BTreeSet<NodeId>,
-    /// The nodes whose list may differ from this node's, each with the number of comparisons that are left.
+    /// The nodes whose list of members may differ from this node's, each with the number of times that this node will
+    /// still compare the lists.
     differing: BTreeMap<NodeId, u8>,
-    /// How many more times this node may send its whole list in this announce period.
+    /// How many more times this node may send its whole list of members unasked in the current announce period.
     offers: usize,
-    /// Members whose link broke, and when to suspect them if it is not restored.
+    /// The members whose link broke, each with the time at which it becomes suspect if the link is not restored.
     suspect_at: BTreeMap<NodeId, Timestamp>,
-    /// The members that this node suspects itself.
+    /// The members that this node suspects on its own evidence, rather than only from gossip.
     suspected: BTreeMap<NodeId, Suspicion>,
-    /// For each member whose link has just broken: which nodes its machine has refused since.
+    /// For each member whose link has just broken, the nodes whose connections that member's machine has refused since.
     refusals: BTreeMap<NodeId, Refusals>,
-    /// foca's timers, in order. The number distinguishes equal times.
+    /// The timers that foca has set, keyed by their due time and a sequence number that distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
     timers_set: u64,
     next_announce: Timestamp,
     next_exchange: Timestamp,
-    /// The level of the swarm.
+    /// The swarm's level: the version of the protocol that all members use.
     level: Level,
     tombstones: Tombstones,
     /// The state of gossip in a large swarm. `None`: the swarm is small.
     sparse: Option<Sparse>,
-    /// The state of a node that only listens. `None`: the node is a member.
+    /// Set while this node only listens to gossip, and has not announced itself. `None`: the node is a member.
     listening: Option<Listening>,
-    /// Before this time, the node neither suspects a member for its link nor declares it dead.
+    /// Before this time, this node neither suspects a member because of a missing link nor declares a member dead.
     accuses_from: Timestamp,
     /// Before this time, the node starts no probe.
     probes_from: Timestamp,
     outputs: VecDeque<Output>,
 }
 
-/// A member, and how long it is remembered.
+/// A member, and the time at which this node will forget it.
 #[derive(Debug)]
 struct Record {
     member: Member,
-    /// When to forget a departed member; `NEVER` while it is present.
+    /// When to forget a member that has died or left. This is `NEVER` while the member is alive or suspect.
     forget_at: Timestamp,
 }
 
 /// This node's own suspicion of a member.
 #[derive(Clone, Copy)]
 struct Suspicion {
-    /// When the member is declared dead, unless it has raised one of its numbers below by then.
+    /// When the member is declared dead, unless it has refuted the suspicion by then, by raising its `incarnation` or
+    /// `refutation` number.
     deadline: Timestamp,
     incarnation: u64,
     refutation: u16,
 }
 
-/// What foca has asked for during an input: packets to send, and timers to set.
+/// The packets to send and the timers to set that foca, the SWIM library, has asked for while it handled an input.
 #[derive(Debug, Default)]
 struct Effects {
     packets: Vec<(NodeId, Vec<u8>)>,
@@ -167,7 +170,7 @@ impl Membership {
         this
     }
 
-    /// This node.
+    /// This node's id.
     pub fn me(&self) -> NodeId {
         self.me
     }
@@ -202,7 +205,7 @@ impl Membership {
         swim.min(links).min(news).min(self.next_announce).min(self.next_exchange)
     }
 
-    /// When the next member becomes suspect or dead because of its link.
+    /// When the next member becomes suspect because of a missing link, or the next suspicion of this node expires.
     fn next_accusation(&self) -> Timestamp {
         let suspected = self.suspected.values().map(|suspicion| suspicion.deadline);
         self.suspect_at.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
@@ -265,8 +268,8 @@ impl Membership {
         self.process_effects(&BTreeMap::new(), now);
     }
 
-    /// Announces to all members that this node leaves; it no longer takes part. Call it when all data is handed over,
-    /// and leave the messages time to be sent before you close the links.
+    /// Announces to all members that this node leaves, and ends its part in gossip. Call it when all data is handed
+    /// over, and give the messages time to be sent before you close the links.
     pub fn leave(&mut self, now: Timestamp) {
         if self.has_left() {
             return;
@@ -323,7 +326,7 @@ impl Membership {
         }
     }
 
-    /// Handles everything that is due.
+    /// Fires the timers that are due: probes, suspicions and comparisons of the list of members.
     pub fn handle_deadline(&mut self, now: Timestamp) {
         if self.has_left() {
             return;
@@ -466,8 +469,8 @@ impl Membership {
         result.map_err(|error| MembershipError::Protocol(error.to_string()))
     }
 
-    /// Whether this is the death of an unknown member with data. Such an update is dropped: the ring depends on the age
-    /// of the death, which only an exchange of lists tells.
+    /// Whether this is the death of an unknown member with data. That update is dropped: the ring depends on the age of
+    /// the death, which only an exchange of lists tells.
     fn needs_age(&self, update: &foca::Member<Identity>) -> bool {
         let said = update.id();
         update.state() == foca::State::Down
@@ -572,7 +575,8 @@ impl Membership {
         }
     }
 
-    /// Takes an incarnation above that of an earlier run of this node, unless it has one already.
+    /// Takes a higher incarnation than `incarnation`, which an earlier run of this node had, unless the current one is
+    /// higher already.
     pub fn outbid_earlier_run(&mut self, incarnation: u64, now: Timestamp) {
         if incarnation >= self.foca.identity().incarnation && !self.has_left() {
             self.raise_incarnation_above(incarnation);
@@ -585,7 +589,7 @@ impl Membership {
         self.become_identity(Identity { incarnation, ..self.foca.identity().clone() });
     }
 
-    /// Removes entries about this node from foca, which takes them for members.
+    /// Removes the entries about this node from foca, which would treat them as other members.
     fn drop_rumours(&mut self) {
         let rumours: Vec<Identity> = self
             .foca
@@ -727,7 +731,8 @@ fn as_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Logs an error of foca on our own inputs. Such an error doesn't stop foca, and the next exchange repairs it.
+/// Logs an error that foca has returned for an input of this node. The error doesn't stop foca, and the next exchange
+/// of lists repairs its state.
 fn log_refused(what: &str, result: Result<(), foca::Error>) {
     if let Err(error) = result {
         tracing::warn!(%error, "membership: {what}");

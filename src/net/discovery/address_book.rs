@@ -3,8 +3,9 @@
 //! **Problem.** libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split
 //! would stay split.
 //!
-//! **Method.** The book has a *dial request* for each node or address, until that is withdrawn or expires. A request is
-//! idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter. There are four sources:
+//! **Method.** The address book has a *dial request* for each node or address, until the request is withdrawn or
+//! expires. A request is idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter.
+//! Requests have four sources:
 //!
 //! - A *kept* node is a member with which this process always wants a link.
 //! - A *wanted* node is one that a caller needs now. It is dialled for ten seconds.
@@ -12,8 +13,8 @@
 //! - An address from a user is idle while the node that responded there is linked. When that node is gone, another one
 //!   may respond. A host name is resolved, and each of its addresses gets a request of its own.
 //!
-//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only when they are
-//! wanted. As long as any member is linked, hints and addresses from a user don't bring their links back.
+//! In a large swarm, most members are *spare*: the address book knows their addresses, and dials them only when they
+//! are wanted. As long as any member is linked, hints and addresses from a user don't bring their links back.
 //!
 //! If two nodes dialled each other at the same time, they would have to drop one connection. So the one with the
 //! smaller id dials at once, and the other one a little later. This only saves work: if both dial, authentication keeps
@@ -35,7 +36,7 @@ use roundtable_core::id::NodeId;
 
 /// The backoff after the first failed dial. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// Maximum backoff for a node or address that was requested or reachable recently.
+/// The maximum backoff between dials of a node or address that was recently requested or reachable.
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How slowly the backoff for a kept node grows. After a time `t` without a link it is `t / 30`, so it exceeds
 /// [`MAX_BACKOFF`] after a minute.
@@ -66,21 +67,21 @@ const SLOW_DIAL_FACTOR: usize = 4;
 const SECOND_LINK_LIMIT: Duration = Duration::from_millis(200);
 /// Maximum number of dial requests.
 const MAX_REQUESTS: usize = 4096;
-/// Maximum number of nodes known from discovery, so that a flood of them leaves room for other requests.
+/// Maximum number of nodes known from discovery, so that a flood of them leaves room for other dial requests.
 const MAX_HINTED: usize = 1024;
 /// How long the dials of a discovered node fail before the user is told. Meanwhile, that node may dial this one.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
-/// Maximum number of unreached nodes that the user learns of.
+/// The maximum number of discovered but unreachable nodes that are reported to the user.
 const MAX_UNREACHED: usize = 3;
 /// Maximum number of addresses per request.
 const MAX_ADDRESSES: usize = 16;
 
-/// The target of a dial.
+/// What a dial should reach: a certain node, or whichever node is at an address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DialTarget {
     /// A node with a known id.
     Node(NodeId),
-    /// Any node that responds at an address from a user.
+    /// Whichever node responds at an address that a user gave.
     Address(Multiaddr),
 }
 
@@ -91,10 +92,11 @@ pub(crate) enum DialFailure {
     Unreachable,
     /// No process accepted the connection.
     NoAnswer,
-    /// The process that responded doesn't belong to our swarm. If the node is known only from discovery, it probably
+    /// The process that responded doesn't belong to this swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
-    /// As `Stranger`, and certainly because it doesn't accept this process's secret.
+    /// The process that responded doesn't belong to this swarm, and the cause is certain: it doesn't accept this
+    /// process's secret.
     Rejected,
 }
 
@@ -104,51 +106,54 @@ impl DialFailure {
     }
 }
 
-/// Counts of the nodes in the book, which decide when multicast DNS sends a query.
+/// Counts of the nodes in the address book. They decide when multicast DNS sends a query.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerCounts {
-    /// The members with a link.
+    /// The number of members with which this process has a link.
     pub(crate) linked: usize,
-    /// Discovered nodes without a link, such as those of other swarms.
+    /// The number of discovered nodes without a link, such as nodes of other swarms.
     pub(crate) strangers: usize,
-    /// Whether the dials of a kept member fail.
+    /// Whether the dials of any member fail with which this process should always have a link.
     pub(crate) misses_member: bool,
-    /// The members that discovery has found, and this node. Others may be on another network, or use no multicast.
+    /// The number of members that multicast DNS has found, plus one for this node. The other members may be on another
+    /// network, or use no multicast.
     pub(crate) nearby: usize,
     /// How many of the `nearby` members have a smaller id than this node.
     pub(crate) rank: usize,
 }
 
-/// The state of the dials of one node or address.
+/// A request to dial one node or address: why it is dialled, at which addresses, and how its dials have failed.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct DialRequest {
-    /// Whether the target is dialled until the request is withdrawn.
+    /// Whether the target is dialled whenever it has no link, until the request is withdrawn.
     kept: bool,
-    /// For an address: the node that responded there last.
+    /// If the target is an address, the node that last responded there.
     last_node: Option<NodeId>,
-    /// For an address: the name that it was found under; `None`: a user gave it.
+    /// If the target is an address, the host name that resolved to it. `None`: a user gave the address itself.
     name: Option<Multiaddr>,
-    /// Since when a caller waits for the link.
+    /// Since when a caller has been waiting for a link with the node.
     wanted_since: Option<Instant>,
-    /// Until when the node is dialled for that caller.
+    /// Until when the node is dialled because a caller has requested a link with it.
     wanted_until: Option<Instant>,
-    /// Addresses from a user or from the swarm.
+    /// The target's addresses, as a user gave them or the swarm announced them.
     addresses: Vec<Multiaddr>,
-    /// Addresses from discovery.
+    /// The node's addresses that multicast DNS has found.
     hints: BTreeSet<Multiaddr>,
-    /// Whether the swarm has forgotten the node. Its hints are then dropped at the next failed dial.
+    /// Whether the swarm has forgotten the node. The addresses from multicast DNS are then dropped at the next failed
+    /// dial.
     is_forgotten: bool,
     /// The number of failed dials in a row.
     failures: u32,
-    /// Time of the first of these failures.
+    /// When the current series of failed dials began.
     failing_since: Option<Instant>,
     /// The times of the first and the last failure in the current series of [`DialFailure::Rejected`].
     rejected: Option<(Instant, Instant)>,
-    /// Whether a dial has shown what the target is: a member, a stranger, or silent. A dial that crosses with another
-    /// one, or breaks, shows nothing.
+    /// Whether a dial has shown that the target is a member, belongs to another swarm, or doesn't respond. A dial shows
+    /// nothing if it breaks, or if the target dials this process at the same time.
     is_tried: bool,
-    /// Whether the target has ever accepted a connection or been linked, or was reported as unreached already.
+    /// Whether there is no need to report the target to the user as unreachable, because it has ever accepted a
+    /// connection or been linked, or was reported already.
     needs_no_report: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
@@ -159,7 +164,8 @@ struct DialRequest {
 #[derive(Debug, Clone, Copy)]
 struct Dialling {
     since: Instant,
-    /// The time after which it no longer counts towards the limit of dials in flight.
+    /// How long after its start the dial stops counting towards the limit of dials in flight. The dial itself
+    /// continues.
     soft_timeout: Duration,
 }
 
@@ -169,25 +175,25 @@ impl DialRequest {
         self.is_requested(now) || !self.hints.is_empty()
     }
 
-    /// Whether a user or the swarm requests it; otherwise it is known only from discovery.
+    /// Whether a user or the swarm has requested the target. Otherwise, it is known only from discovery.
     fn is_requested(&self, now: Instant) -> bool {
         self.kept || self.wanted_until.is_some_and(|until| now < until)
     }
 }
 
-/// The dial requests of this process.
+/// The nodes and addresses that this process should dial, and when each is dialled next.
 #[derive(Debug)]
 pub(crate) struct AddressBook {
     us: NodeId,
     rng: StdRng,
     requests: BTreeMap<DialTarget, DialRequest>,
-    /// The linked members.
+    /// The members with which this process has a link.
     linked: BTreeSet<NodeId>,
-    /// The spare members, and their addresses.
+    /// The members of a large swarm that are dialled only when a request needs them, each with its addresses.
     spare: BTreeMap<NodeId, Vec<Multiaddr>>,
-    /// Whether addresses from a user serve only to reach any member: true for a client.
+    /// Whether the addresses that a user gave are dialled only while no member is linked. This is true for a client.
     one_is_enough: bool,
-    /// Number of nodes that were reported as unreached.
+    /// The number of discovered nodes that were reported to the user as unreachable.
     unreached: usize,
 }
 
@@ -204,7 +210,7 @@ impl AddressBook {
         }
     }
 
-    /// The book of a client: it dials addresses from a user only while no member is linked.
+    /// The address book of a client: it dials addresses from a user only while no member is linked.
     pub(crate) fn of_client(us: NodeId, seed: u64) -> Self {
         Self { one_is_enough: true, ..Self::new(us, seed) }
     }
@@ -309,7 +315,7 @@ impl AddressBook {
         }
     }
 
-    /// Ends [`dial`](Self::dial).
+    /// Stops dialling an address that was given to [`dial`](Self::dial).
     pub(crate) fn undial(&mut self, address: &Multiaddr) {
         self.requests.remove(&DialTarget::Address(address.clone()));
         self.requests.retain(|_, request| request.name.as_ref() != Some(address));
@@ -352,13 +358,13 @@ impl AddressBook {
         })
     }
 
-    /// The given addresses at which another node has responded, each with the last such node.
+    /// The addresses that a user gave and at which another node has responded, each with the node that responded last.
     pub(crate) fn reached(&self) -> impl Iterator<Item = (&Multiaddr, NodeId)> {
         let answered = self.given().filter_map(|(address, request)| Some((address, request.last_node?)));
         answered.filter(|(_, node)| *node != self.us)
     }
 
-    /// An address from a user, if all of them lead to this process.
+    /// One of the addresses that a user gave, if all of them lead to this process itself.
     pub(crate) fn only_own_address(&self) -> Option<Multiaddr> {
         let is_us = |request: &DialRequest| request.last_node == Some(self.us);
         let own = self.given().filter(|(_, request)| is_us(request));
@@ -692,7 +698,7 @@ impl AddressBook {
         if self.us < node { now } else { now + LARGER_ID_DELAY }
     }
 
-    /// The request for a target; `None` if the book is full, or the target is this process.
+    /// The request for a target; `None` if the address book is full, or the target is this process.
     fn request(&mut self, target: DialTarget) -> Option<&mut DialRequest> {
         let is_full = self.requests.len() >= MAX_REQUESTS && !self.requests.contains_key(&target);
         (!is_full && target != DialTarget::Node(self.us)).then(|| self.requests.entry(target).or_default())

@@ -1,7 +1,7 @@
-//! Shares the addresses that a user gave to a node with the clients on that node's machine.
+//! Shares the addresses that a user told a node to join with the clients on that node's machine.
 //!
-//! A member behind NAT announces its private address, while a user gives the public one. Such an address may also be one
-//! end of a tunnel, so it stays on this machine: no view and no ticket has it.
+//! A member behind NAT announces its private address, while a user gives the public one. A given address may also be
+//! one end of a tunnel, so it is not shared beyond this machine: no view and no ticket contains it.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use roundtable_core::sync::lock;
 
 /// Maximum number of given addresses that a node writes to the runtime directory.
 const MAX_REGISTERED: usize = 64;
-/// Maximum number of such addresses that a client dials for one member.
+/// The maximum number of addresses, among those given to nodes on this machine, that a client dials for one member.
 const MAX_PER_MEMBER: usize = 4;
 
 impl Net {

@@ -1,12 +1,15 @@
-//! Keeps the evidence of each [`SwarmConflict`]: a second swarm, a copy, a swarm with a newer secret, or a twin.
+//! Keeps the evidence of each [`SwarmConflict`]. A conflict is with a *rival*, which is anything that clients could
+//! mistake for this node's swarm: a second swarm with the same name, a restored copy, a swarm with a newer secret, or a
+//! twin (a second process with a node's id). If the rival *prevails*, clients should use it instead.
 //!
-//! A newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses: that node is in a
-//! second swarm or a copy.
+//! A swarm with a newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses the
+//! connection: that node is in a second swarm or a copy.
 //!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
 //!
-//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, that lasts as long as the
-//! evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates it.
+//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, the refusal lasts as long as
+//! the evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates
+//! it.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -17,27 +20,30 @@ use roundtable_core::time::Timestamp;
 use roundtable_wire::conflicts::{refusal, warning};
 use roundtable_wire::{ConflictKind, MAX_RIVALS, Member as _, Request, SwarmConflict};
 
-/// How long a rival is remembered after a report. Reports repeat with each hello.
+/// How long a conflicting swarm or twin is remembered after a report of it. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
-/// How long a refused connection counts: longer than the longest pause between two dials.
+/// How long a refused connection counts: longer than the longest backoff between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
 
-/// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
+/// This node's evidence of conflicts with other swarms or processes that clients could mistake for its own swarm. It
+/// has at most [`MAX_RIVALS`] entries, the latest last.
 #[derive(Debug, Default)]
 pub(super) struct KnownConflicts(Vec<Evidence>);
 
 #[derive(Debug)]
 struct Evidence {
     rival: SwarmConflict,
-    /// The other end of a refused connection. A link with it disproves the evidence.
+    /// If the evidence is a refused connection, the node at its other end. A later link with that node disproves the
+    /// evidence.
     peer: Option<NodeId>,
     until: Timestamp,
-    /// Whether it shows that this node's swarm is the wrong one.
+    /// Whether the evidence proves that clients should not use this node's swarm, so that the node refuses writes and
+    /// locks.
     is_decisive: bool,
 }
 
 impl KnownConflicts {
-    /// Returns whether it is news.
+    /// Records evidence of a conflict. Returns whether no conflict of that kind and outcome was known.
     fn note(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> bool {
         self.0.retain(|old| now < old.until);
         let is_like = |old: &Evidence| (old.rival.kind, old.rival.prevails) == (rival.kind, rival.prevails);
@@ -55,7 +61,7 @@ impl KnownConflicts {
         is_news
     }
 
-    /// The latest evidence shows that this node's swarm is the wrong one.
+    /// Marks the latest evidence as proof that clients should not use this node's swarm.
     pub(super) fn mark_decisive(&mut self) {
         if let Some(latest) = self.0.last_mut() {
             latest.is_decisive = true;
@@ -70,7 +76,8 @@ impl KnownConflicts {
         self.0.retain(|evidence| evidence.rival.kind != kind);
     }
 
-    /// One of each kind, those that prevail first. `judged` gets each with its peer, and says how it counts now.
+    /// The current conflicts, one of each kind, and first those in which the rival prevails. `judged` gets each
+    /// conflict with its peer, and returns the conflict as it counts now.
     fn current(
         &self,
         now: Timestamp,
@@ -96,7 +103,8 @@ impl Protocol {
         rivals
     }
 
-    /// Why the node refuses a request because it is the wrong one, if it does.
+    /// The reason for refusing a write because this node has given way to a twin or another swarm. `None`: the request
+    /// may be served.
     pub(crate) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
         let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
         let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
@@ -106,7 +114,7 @@ impl Protocol {
         (is_ours && operation.is_change_by_client()).then(|| refusal(&rival, |node| self.name_of(node)))
     }
 
-    /// The node had given way to this twin before its restart.
+    /// Restores, after a restart, that this node has given way to a twin: a second process with its id.
     pub fn resume_twin(&mut self, twin: Option<SwarmConflict>, now: Timestamp) {
         self.same_name.given_way_to = twin;
         if let Some(twin) = twin {
@@ -122,7 +130,8 @@ impl Protocol {
         true
     }
 
-    /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
+    /// Decides whether a swarm with a newer secret prevails. The evidence of a refused connection can outlast an
+    /// outage, so each call decides again.
     fn judged(&self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) -> SwarmConflict {
         match (rival.kind, peer, &self.stage) {
             (ConflictKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {
@@ -132,7 +141,8 @@ impl Protocol {
         }
     }
 
-    /// Notes a rival. `peer`: a connection with this node was refused because of it.
+    /// Records a conflict with another swarm or a twin. If the conflict caused a refused connection, `peer` is the node
+    /// at its other end.
     pub fn note_rival(&mut self, rival: SwarmConflict, peer: Option<NodeId>, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage
             && rival.kind == ConflictKind::NewerSecret
@@ -153,7 +163,7 @@ impl Protocol {
         }
     }
 
-    /// A node for people: its name if that is known, and the end of its id.
+    /// Describes a node for people: its name if that is known, and the end of its id.
     fn name_of(&self, node: NodeId) -> String {
         let name = self.names().into_iter().find(|(named, _)| *named == node);
         format!("{}..{}", name.map_or_default(|(_, name)| String::from(name)), node.short())

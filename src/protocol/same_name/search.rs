@@ -1,18 +1,20 @@
 //! Finds a swarm to join or creates one, and avoids creating two.
 //!
-//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that. If that member is cut
-//! off from its swarm, the node first listens as before a creation: a restored swarm may have taken that one's place.
+//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that. If that member is cut off
+//! from its swarm, the node first listens for other nodes, as it does before it creates a swarm: a restored copy may
+//! have replaced that member's swarm.
 //!
-//! Otherwise it listens until it has met no new node for a while (the *discovery window*). If it has then met only nodes
-//! that have no swarm either, the one with the smallest id creates a swarm and the others wait for it. If it has met no
-//! node, it creates a swarm alone.
+//! A node that has met no member listens until it has met no new node for a while (the *discovery window*). If it has
+//! then met only nodes that have no swarm either, the one with the smallest id creates a swarm and the others wait for
+//! it. If it has met no node, it creates a swarm alone.
 //!
-//! A node never creates a swarm if it was told to join or that its secret is outdated, while another node on its machine
-//! does, before it has tried each discovered node, or while a node answers but doesn't let it in: that node may be in a
-//! swarm. If two nodes meet too late and both have created a swarm, one of the two dissolves: see `dissolving`.
+//! A node never creates a swarm if it was told to join one, or has learned that its secret is outdated. Nor does it
+//! create one while another node on its machine does, before it has tried each discovered node, or while a node
+//! responds but doesn't let it in: that node may be in a swarm. If two nodes meet too late and both have created a
+//! swarm, one of the two dissolves: see `dissolving`.
 //!
-//! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
-//! it then listens for another window, in which it learns whether a smaller node may as well.
+//! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so,
+//! and it then listens for another window, in which it learns whether a node with a smaller id may create one as well.
 //!
 //! Of several swarms, a node prefers one that its user has named, then one with a quorum, then one with data, then the
 //! smallest id. The creator is the only voter of every partition, and all later replicas arrive by Raft membership changes.
@@ -30,14 +32,14 @@ use roundtable_wire::{Hello, SwarmState};
 /// How long a node without a swarm waits for a linked peer's hello before it ignores the peer: long enough for a slow
 /// machine, and for a second hello if the first one is lost.
 const HELLO_GRACE: Duration = Duration::from_secs(10);
-/// How long a node creates no swarm after a node answered but didn't let it in. It dials again meanwhile.
+/// How long a node creates no swarm after another node responded but didn't let it in. It dials again meanwhile.
 const BUSY_GRACE: Duration = Duration::from_secs(20);
 /// How long a handshake with authentication may take. Only a lost report of its end takes longer.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(60);
 /// How long nodes that haven't proved that they know the secret can prevent the creation of a swarm: on a network, any
 /// process can pretend to be a node that hangs.
 const UNPROVEN_LIMIT: Duration = Duration::from_secs(60);
-/// The most nodes to remember that didn't let this one in, and the most handshakes.
+/// The most nodes that this node remembers as having refused to let it in, and the most handshakes that it tracks.
 const MAX_BUSY: usize = 64;
 /// Meeting new nodes delays the creation of a swarm by this many discovery windows at most.
 const MAX_WINDOWS: u32 = 10;
@@ -45,15 +47,18 @@ const MAX_WINDOWS: u32 = 10;
 /// Whether a node creates a swarm if it finds none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Creation {
-    /// Never: it was told to join.
+    /// The node never creates a swarm, for example because it was told to join one.
     Never,
-    /// Only if [`Protocol::set_may_create`](crate::Protocol::set_may_create) says so: of the nodes on one machine, one does.
+    /// The node creates a swarm only if [`Protocol::set_may_create`](crate::Protocol::set_may_create) allows it. Of the
+    /// nodes on one machine, only one gets that permission.
     WhenAllowed,
-    /// Once it has met this many nodes without a swarm, itself included. Those that will hold no data don't count.
+    /// The node may create a swarm once it has met this many nodes without a swarm, counting itself. Nodes that will
+    /// hold no data don't count.
     Expecting(usize),
-    /// Yes.
+    /// The node may create a swarm without any further condition.
     Free,
-    /// Without a search, for the restore of a backup. Later it is `WhenAllowed`.
+    /// The node creates a swarm without searching first, in order to restore a backup. Later searches use
+    /// `WhenAllowed`.
     AtOnce,
 }
 
@@ -62,31 +67,36 @@ pub enum Creation {
 pub(crate) struct SwarmSearch {
     me: NodeId,
     may_create: bool,
-    /// If the number of new nodes decides `may_create`: how many are needed, and how many were last reported.
+    /// If the node waits for other new nodes before it may create a swarm: how many nodes it needs, and how many it had
+    /// met at its last report.
     expected: Option<(usize, usize)>,
-    /// The discovery window, and the latest time until which new nodes extend it.
+    /// The discovery window: how long the node listens after meeting a new node, before it creates a swarm. `latest` is
+    /// the time after which new nodes no longer extend the wait.
     window: Duration,
     latest: Timestamp,
     /// The node creates no swarm before this time.
     listen_until: Timestamp,
-    /// Nodes that answered but didn't let this one in, and until when that counts. At most [`MAX_BUSY`].
+    /// The nodes that responded but didn't let this node in, each with the time until which it keeps this node from
+    /// creating a swarm. There are at most [`MAX_BUSY`].
     busy: VecMap<NodeId, Timestamp>,
-    /// Nodes with which a handshake is in progress, and until when that counts. At most [`MAX_BUSY`].
+    /// The nodes with which a handshake is in progress, each with the time until which it keeps this node from creating
+    /// a swarm. There are at most [`MAX_BUSY`].
     answered: VecMap<NodeId, Timestamp>,
-    /// Until this time, nodes that haven't proved the secret can delay the creation of a swarm.
+    /// Until this time, nodes that haven't proved that they know the secret can delay the creation of a swarm.
     unproven_until: Timestamp,
-    /// Whether such a node was reported.
+    /// Whether the user was already told about a node that responds but doesn't let this node in.
     reported_busy: bool,
-    /// Whether discovery has found a node that no dial has linked or ruled out yet.
+    /// Whether discovery has found a node that this node has neither linked with nor ruled out yet.
     pub(crate) has_untried: bool,
     pub(crate) seeds: Seeds,
-    /// Linked nodes, since when, and their last hello.
+    /// The linked nodes, each with the time at which its link came up, and its last hello: the message that says which
+    /// swarm it is in.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
-    /// Those of them that were cut off from their swarms when they linked.
+    /// The linked nodes that were cut off from most of their swarm when their link came up.
     cut_off: BTreeSet<NodeId>,
 }
 
-/// What to do now.
+/// What a node that is searching for a swarm should do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SearchDecision {
     /// Wait until this time, or until a peer sends something.
@@ -117,14 +127,14 @@ impl SwarmSearch {
         }
     }
 
-    /// The search of a node with this rule.
+    /// Starts a search, in which `creation` decides whether the node may create a swarm.
     pub(crate) fn by_rule(me: NodeId, creation: Creation, window: Duration, now: Timestamp) -> Self {
         let expected = if let Creation::Expecting(nodes) = creation { Some((nodes, 0)) } else { None };
         Self { expected, ..Self::new(me, creation == Creation::Free, window, now) }
     }
 
-    /// Counts the new nodes, if this one expects some; call it before [`decide`](Self::decide). If their number has
-    /// changed, returns it with the expected one.
+    /// Counts the linked nodes without a swarm, if this node waits for some. Call it before [`decide`](Self::decide).
+    /// If the count has changed, returns it together with the expected number.
     pub(crate) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
         let (expected, before) = self.expected?;
         let hellos = self.peers.values().filter_map(|(_, hello)| hello.as_ref());
@@ -148,13 +158,14 @@ impl SwarmSearch {
         self.may_create = may_create;
     }
 
-    /// The swarm exists, though it refuses this node.
+    /// Rules out creating a swarm, because the swarm exists already, although it refuses this node.
     pub(crate) fn never_create(&mut self) {
         self.may_create = false;
         self.expected = None;
     }
 
-    /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
+    /// Notes that `node` has accepted this node's connection. A link follows, or a call of
+    /// [`not_linked`](Self::not_linked).
     pub(crate) fn answered(&mut self, node: NodeId, now: Timestamp) {
         // Another connection may have become a link.
         if !self.peers.contains_key(&node) && self.answered.len() < MAX_BUSY {
@@ -162,12 +173,12 @@ impl SwarmSearch {
         }
     }
 
-    /// The connection to a node did not become a link.
+    /// Notes that the connection to `node` did not become a link.
     pub(crate) fn not_linked(&mut self, node: NodeId) {
         self.answered.remove(&node);
     }
 
-    /// A node answered, but didn't let this node in. Returns whether to report it.
+    /// Notes that a node responded, but didn't let this node in. Returns whether to report that to the user.
     pub(crate) fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp) -> bool {
         self.busy.retain(|_, until| now < *until);
         // Another connection may have become a link.
@@ -180,8 +191,8 @@ impl SwarmSearch {
         is_again && !std::mem::replace(&mut self.reported_busy, true)
     }
 
-    /// A new peer. On a slow machine, others may follow much later than the first: the smallest of them all is to
-    /// create the swarm.
+    /// Notes a new peer, and extends the search. On a slow machine, other peers may follow much later than the first,
+    /// and the node with the smallest id of them all should create the swarm.
     pub(crate) fn peer_up(&mut self, node: NodeId, now: Timestamp) {
         self.peers.insert(node, (now, None));
         self.busy.remove(&node);
@@ -238,7 +249,8 @@ impl SwarmSearch {
         }
     }
 
-    /// The best swarm among those met, and the peer that is in it. Nodes with the same view choose the same.
+    /// The best swarm among those that this node has met, and a peer that is in it. Nodes that have met the same swarms
+    /// choose the same one.
     fn swarm_to_join(&self, now: Timestamp) -> Option<(NodeId, SearchDecision)> {
         self.peers
             .iter()

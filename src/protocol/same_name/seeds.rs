@@ -1,7 +1,9 @@
-//! Which swarm the user means by `--join`. Discovery may find others of the same name, and must not overrule that.
+//! Decides which swarm the user means by `--join`. Discovery may find other swarms with the same name, and must not
+//! overrule the user's choice.
 //!
-//! A ticket *binds* a new node to its swarm, and to the swarms that continue it. If another swarm can't tell whether it
-//! does, the node goes by addresses and by its secret, as without a ticket.
+//! A ticket *binds* a new node to the ticket's swarm, and to its *successors*, the swarms that continue it: its
+//! restored copies, and swarms that it has dissolved into. If another swarm can't tell whether it continues the
+//! ticket's swarm, the node decides by addresses and by its secret, as it does without a ticket.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,46 +14,50 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::Ancestry;
 
-/// A secret identifies a swarm, too. So after this time, a node with one stops waiting for an address that may be outdated.
+/// After this time, a node that has a secret stops waiting for a given address, which may be outdated. The secret
+/// identifies the swarm too.
 const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
-/// The most nodes to remember, and the most swarms.
+/// The most nodes, and the most swarms, that a node remembers as named by the user.
 const MAX_SEEDS: usize = 1024;
 
-/// The nodes and swarms that the user has named. By default there are none, and any swarm will do.
+/// The nodes and swarms that the user has told this node to join. By default there are none, and the node may join any
+/// swarm with its name.
 #[derive(Debug, Clone, Default)]
 pub struct Seeds {
-    /// Those that have answered at a given address.
+    /// The nodes that have responded at an address that the user gave.
     nodes: BTreeSet<NodeId>,
-    /// Those of tickets, and those that the node's swarm has dissolved into.
+    /// The swarms that the user's tickets name, and the swarms that this node's swarm has dissolved into.
     swarms: BTreeSet<SwarmId>,
-    /// From this time on, any swarm will do.
+    /// Until this time, the node joins only the nodes and swarms that the user has named. Afterwards, it may join any
+    /// swarm that its tickets allow.
     binding_until: Timestamp,
-    /// The swarms to which tickets bind the node.
+    /// The swarms of the node's tickets. The node may join only one of these swarms, or a successor of one.
     bound_to: BTreeSet<SwarmId>,
-    /// What other swarms have said about their descent from those.
+    /// For each other swarm that this node has asked, whether it is a successor of a swarm in `bound_to`.
     descents: VecMap<SwarmId, Ancestry>,
 }
 
 impl Seeds {
-    /// For a node that was given addresses, or tickets of these swarms.
+    /// The seeds of a node that was told to join some addresses, or was given tickets of these swarms.
     pub fn given(swarms: BTreeSet<SwarmId>, has_secret: bool, now: Timestamp) -> Self {
         let binding_until = if has_secret { now + SECRET_SUFFICES_AFTER } else { Timestamp::NEVER };
         Self { nodes: BTreeSet::new(), swarms, binding_until, ..Self::default() }
     }
 
-    /// The same for a node that must enter one of these swarms, or one that continues them.
+    /// Restricts the node to joining one of these swarms, or a successor of one.
     pub fn bound_to(self, bound_to: BTreeSet<SwarmId>) -> Self {
         Self { bound_to, ..self }
     }
 
-    /// Whether the node must ask a swarm where it comes from. A stranger may still restore a backup, so it is asked again.
+    /// Whether the node must ask a swarm where it comes from. An unrelated swarm may still restore a backup, so it is
+    /// asked again.
     fn needs_descent_of(&self, swarm: SwarmId) -> bool {
         !self.bound_to.is_empty()
             && !swarm.is_among(&self.swarms)
             && self.descents.get(&swarm).is_none_or(|descent| *descent == Ancestry::Stranger)
     }
 
-    /// Notes the descent of a swarm, and returns whether that is news.
+    /// Notes the ancestry of a swarm, and returns whether it differs from what was known.
     pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Ancestry) -> bool {
         if descent == Ancestry::Continues {
             self.add_swarm(swarm);
@@ -91,7 +97,8 @@ impl Seeds {
 }
 
 impl Protocol {
-    /// While the node has no swarm, asks the linked swarms that its tickets don't name where they come from.
+    /// While the node has no swarm, asks each linked swarm that its tickets don't name whether it is a successor of a
+    /// ticket's swarm.
     pub(crate) fn ask_for_descents(&mut self) {
         let Stage::Searching(search) = &self.stage else { return };
         let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
@@ -106,7 +113,7 @@ impl Protocol {
         }
     }
 
-    /// The response to [`Output::AskForDescent`].
+    /// Handles the response to [`Output::AskForDescent`].
     pub fn note_descent(&mut self, found: SwarmId, descent: Ancestry) {
         let Stage::Searching(search) = &mut self.stage else { return };
         self.config.seeds.note_descent(found, descent);

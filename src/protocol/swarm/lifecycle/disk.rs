@@ -1,5 +1,5 @@
-//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike, except that a
-//! full disk takes deletions.
+//! Handles a disk that accepts no writes, because it is full or has stalled. The Raft groups treat both cases alike,
+//! except that a full disk still accepts deletions.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,12 +15,14 @@ use roundtable_wire::Refusal;
 /// stalled for a moment. Shorter than the deadline of a client.
 const OTHERS_GRACE: Duration = Duration::from_secs(2);
 
-/// Why disks accept no writes, if they do not.
+/// Whether this node's disk is full or has stalled, and whether the disks of other replicas have recently accepted no
+/// writes.
 #[derive(Debug, Default)]
 pub(crate) struct DiskState {
     full: bool,
     stalled: bool,
-    /// The first and the last of the recent refusals because of the disks of other replicas.
+    /// The times of the first and the last of the recent writes that were refused because the disks of other replicas
+    /// accept no writes.
     others: Option<(Timestamp, Timestamp)>,
 }
 
@@ -55,7 +57,7 @@ impl DiskState {
 }
 
 impl JoinedMember {
-    /// The disk is full, or has free space again.
+    /// Sets whether the disk is full.
     pub(crate) fn set_full(&mut self, full: bool) {
         self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
     }
@@ -71,12 +73,12 @@ impl JoinedMember {
         self.driver.set_reserve(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
-    /// The store needs a snapshot of a partition, but may have no space for it.
+    /// Saves a snapshot of a partition, which the store needs but may have no space for.
     pub fn save_snapshot(&mut self, partition: PartitionId) {
         self.driver.save_snapshot(partition);
     }
 
-    /// The disk has stalled, or works again.
+    /// Sets whether the disk has stalled.
     pub(crate) fn set_stalled(&mut self, stalled: bool) {
         if self.disk.stalled != stalled {
             self.disk.set(self.disk.full, stalled, &mut self.driver, &mut self.outputs);

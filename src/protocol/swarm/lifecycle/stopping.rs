@@ -1,11 +1,12 @@
-//! An orderly stop: the node keeps its replicas, and will return with them.
+//! Stops a node in an orderly way. The node keeps its replicas, and will return with them.
 //!
-//! It hands over its leaderships first. **Of two voters, it also gives up its vote**: two need each other, so the other one
-//! would stop with it. The leader demotes it to a learner, and promotes it again when it is back. A crash gets no such
-//! help, because the survivor can't tell it from a network partition.
+//! The node hands over its leaderships first. **If it is one of two voters, it also gives up its vote**, because two
+//! voters need each other for a quorum, so the other voter could not serve without it. The leader demotes it to a
+//! learner, and promotes it again when it is back. A crash gets no such help, because the survivor can't tell it from a
+//! network partition.
 //!
-//! With slow disks this takes many seconds. So after a client's request, the node tells its program to shut down only when
-//! the handover is complete. A signal leaves less time, because a supervisor may kill the process soon.
+//! With slow disks this takes many seconds. So after a client's request, the node tells its application to shut down
+//! only when the handover is complete. A signal leaves less time, because a supervisor may kill the process soon.
 //!
 //! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
 
@@ -25,24 +26,25 @@ use roundtable_core::time::Timestamp;
 use roundtable_replication::{GroupStatus, ReplicaProgress, Role};
 use roundtable_wire::Message;
 
-/// How long a stopping node waits to hand over its leaderships. The others take the rest as after a crash. It waits longer
-/// to give up a vote, since the other voter can't take that.
+/// How long a stopping node waits to hand over its leaderships. The other nodes take over the remaining ones as after a
+/// crash. The node waits longer to give up a vote, because the other voter can't take a vote away by itself.
 const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
 
-/// This node's stop, and that of the other one of two voters.
+/// The state of an orderly stop: either of this node, or of the other voter where a Raft group has only two.
 #[derive(Debug)]
 pub(crate) struct Stops {
     me: NodeId,
     swarm: SwarmId,
-    /// Since when this node is about to stop: it hands over its leaderships, and takes no part in placement.
+    /// Since when this node has been preparing to stop. From then on, it hands over its leaderships, and moves no
+    /// replicas.
     since: Option<Timestamp>,
-    /// Whether it has waited long enough for others to take over its leaderships.
-    // Invariant: only while it is about to stop.
+    /// Whether this stopping node has waited long enough for other nodes to take over its leaderships.
+    // Invariant: this is true only while the node is about to stop.
     is_overdue: bool,
-    /// Members that have said that they go on without this node's vote.
+    /// The members that have told this stopping node that they continue without its vote.
     // Invariant: all of them are linked.
     released_by: BTreeSet<NodeId>,
-    /// The member that stopped and left this node as the only voter.
+    /// The member that has stopped, and has left this node as the only voter of their Raft groups.
     // Invariant: it is not linked.
     partner: Option<NodeId>,
 }
@@ -67,7 +69,7 @@ impl Stops {
         Ok(())
     }
 
-    /// Begins this node's stop, or goes on with it.
+    /// Begins this node's stop, or continues it.
     fn pursue(&mut self, peers: &Peers, outputs: &mut VecDeque<Output>, now: Timestamp) {
         if !self.is_stopping() {
             peers.linked().for_each(|node| self.tell_stopping(node, outputs));
@@ -80,7 +82,7 @@ impl Stops {
         outputs.push_back(Output::Send { to, message });
     }
 
-    /// A linked member goes on without this node's vote.
+    /// Notes that a linked member continues without this node's vote.
     pub(crate) fn note_release(&mut self, node: NodeId, peers: &Peers) {
         if peers.is_linked(node) {
             self.released_by.insert(node);
@@ -93,7 +95,7 @@ impl Stops {
         [(one, other), (other, one)].into_iter().find_map(|(me, other)| (me == self.me).then_some(other))
     }
 
-    /// Returns whether the partner is back.
+    /// Handles a new link. Returns whether it is with the stopped member that left this node as the only voter.
     pub(crate) fn link_up(&mut self, node: NodeId, outputs: &mut VecDeque<Output>) -> bool {
         if self.is_stopping() {
             self.tell_stopping(node, outputs);
@@ -148,8 +150,8 @@ impl Stops {
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
     }
 
-    /// Lets a member stop once no group needs its vote, and reports it when this node is left as the only voter.
-    /// Returns whether the partner has changed.
+    /// Tells each stopping member that it may stop once no group needs its vote, and reports when this node is left as
+    /// the only voter. Returns whether the stopped `partner` has changed.
     fn follow(
         &mut self,
         groups: &[GroupStatus],
@@ -185,7 +187,7 @@ impl JoinedMember {
         self.placement.reconcile_soon(now + STEP_INTERVAL);
     }
 
-    /// Saves what this node knows as committed, as its last write.
+    /// Saves which log entries this node knows to be committed, as its last write before it stops.
     pub(crate) fn save_commits(&mut self, now: Timestamp) {
         self.driver.save_commits();
         self.drain_driver(now);

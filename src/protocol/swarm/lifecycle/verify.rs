@@ -1,11 +1,12 @@
-//! Finds replicas that differ, as etcd's corruption check does.
+//! Finds replicas of a partition whose contents differ, as etcd's corruption check does.
 //!
 //! **Problem.** Raft keeps replicas equal only if disks keep what they have acknowledged, and the code has no bug.
 //! Nothing in Raft notices when that fails.
 //!
-//! **Method.** A leader asks the voters for the digest of their state at its last index. The question travels ahead of all
-//! later entries, so each voter can still take its state at exactly that index. Nothing is written, and no write waits.
-//! The leader tells the voters the result, so it outlasts a change of leaders. A node compares one partition at a time.
+//! **Method.** A leader asks the voters for the digest of their state at its last index. The request travels ahead of
+//! all later entries, so each voter can still take its state at exactly that index. Nothing is written, and no write
+//! waits. The leader tells the voters the result, so that the result outlasts a change of leaders. A node compares one
+//! partition at a time.
 //!
 //! A voter that has applied an entry which the leader lacks has *forked*, and never reaches that index. The leader takes
 //! the digest of the state at which it is stuck.
@@ -22,28 +23,30 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_replication::{MultiRaft, Role};
 use roundtable_wire::{Message, ReplicaDigests, Verification, VerifyStep};
 
-/// The first round comes soon after a start, because most differences come from a disk.
+/// The time from a node's start to its first comparison of replicas. It is short, because most differences come from a
+/// disk.
 const FIRST_ROUND: Duration = Duration::from_mins(5);
 const ROUND_INTERVAL: Duration = Duration::from_hours(6);
-/// How long the voters have for a digest, plus a second for each MB.
+/// How long the voters have to send a partition's digest, plus a second for each MB of its state.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The least time from one slice of work on digests to the next.
 const SLICE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// One node's part in the comparisons, as a leader and as a voter.
+/// This node's part in comparing the replicas of each partition, both as a leader and as a voter. A *round* compares
+/// all partitions that the node leads, one at a time.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     me: NodeId,
     swarm: SwarmId,
     next_round: Timestamp,
     next_slice: Timestamp,
-    /// The partitions that this round has yet to look at, and those that it has found equal.
+    /// The partitions that the current round has yet to compare. `equal` has those whose replicas it has found equal.
     waiting: Vec<PartitionId>,
     equal: Vec<PartitionId>,
-    /// The voters that have missed a time limit in this round. It goes on without them.
+    /// The voters that have missed a time limit in the current round. The round continues without them.
     silent: Vec<NodeId>,
     current: Option<Comparison>,
-    // Invariant: this node has a replica of each.
+    // Invariant: this node has a replica of each of these partitions.
     differing: VecMap<PartitionId, ReplicaDigests>,
     outbox: VecDeque<(NodeId, PartitionId, VerifyStep)>,
 }
@@ -52,7 +55,7 @@ pub(crate) struct Verifier {
 struct Comparison {
     partition: PartitionId,
     voters: Vec<NodeId>,
-    /// The voters that have yet to answer, each with the index that it was asked for.
+    /// The voters that have yet to respond, each with the log index at which it was asked for its digest.
     awaited: VecMap<NodeId, u64>,
     digests: ReplicaDigests,
     until: Timestamp,
@@ -74,7 +77,7 @@ impl Verifier {
         }
     }
 
-    /// Begins a round, in place of one that is under way.
+    /// Begins a round of comparisons, replacing any round that is in progress.
     pub(crate) fn begin_round(&mut self, driver: &MultiRaft, now: Timestamp) {
         self.next_round = now + ROUND_INTERVAL;
         self.silent.clear();
@@ -83,7 +86,8 @@ impl Verifier {
         self.current = None;
     }
 
-    /// A round needs no deadline of its own: a node with replicas wakes for each heartbeat.
+    /// Whether the next round of comparisons should begin. It needs no deadline of its own, because a node with
+    /// replicas wakes for each heartbeat.
     pub(crate) fn is_round_due(&self, now: Timestamp) -> bool {
         self.next_round <= now && !self.is_running()
     }
@@ -145,7 +149,7 @@ impl Verifier {
         }
     }
 
-    /// The replicas are equal again, or the one on this node is gone.
+    /// Forgets that a partition's replicas differ, because they are equal again or this node's replica is gone.
     pub(crate) fn forget(&mut self, partition: PartitionId) {
         self.differing.remove(&partition);
     }
@@ -226,6 +230,7 @@ impl crate::swarm::JoinedMember {
         self.verifier.begin_round(&self.driver, now);
     }
 
+    /// The results so far of comparing this node's replicas with those on other nodes.
     pub fn verification(&self) -> Verification {
         self.verifier.report(|partition| self.layout.number_of(partition))
     }

@@ -1,11 +1,12 @@
-//! Which links a node keeps.
+//! Decides with which members a node keeps a link.
 //!
-//! In a small swarm, all. In a large one, it needs those with its neighbours in gossip, and with the nodes that hold its
-//! partitions or should. Every other present member is *spare*: it is dialled for a request, and the link closes when
-//! neither end has used it for a while. Raft's safety doesn't depend on links.
+//! In a small swarm, a node keeps links with all members. In a large swarm, it needs links with its neighbours in
+//! gossip, and with the nodes that hold, or should hold, replicas of its partitions. Every other present member is
+//! *spare*: it is dialled for a request, and the link closes when neither end has used it for a while. Raft's safety
+//! doesn't depend on links.
 //!
-//! A member behind a firewall can dial, but not be dialled. So a node whose dial fails asks for a call back, through a
-//! neighbour of that member.
+//! A member behind a firewall can dial, but not be dialled. So a node whose dial fails sends a request through a
+//! neighbour of that member, which asks the member to *call back*: to dial this node.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -24,28 +25,31 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_gossip::{Member, neighbours};
 use roundtable_wire::Message;
 
-/// The most messages that wait for links, all together.
+/// The most messages that may wait for links, for all receivers together.
 const MAX_UNSENT: usize = 256;
-/// Least time between two requests for a call back.
+/// The least time between two requests that a member which cannot be dialled should dial this node instead.
 const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a dial for a call back counts as under way: longer than all its retries.
+/// How long a dial for a call back counts as in flight: longer than all its retries.
 const DIALLING: Duration = Duration::from_secs(15);
 
-/// The links of a node in a large swarm.
+/// The members with which this node keeps a link, and the messages that wait for a link with any other member.
 #[derive(Debug)]
 pub(crate) struct NeededLinks {
     me: NodeId,
     swarm: SwarmId,
-    /// The members that it keeps a link with; `None`: all.
+    /// The members with which this node keeps a link. `None`: the swarm is small, so it keeps links with all members.
     needed: Option<BTreeSet<NodeId>>,
-    /// The neighbours that this node would have if no member were away. Dialling them heals a network partition.
+    /// The gossip neighbours that this node would have if no member were absent. The node keeps dialling them, so that
+    /// the swarm reconnects after a network partition.
     beside: BTreeSet<NodeId>,
-    /// Messages that wait for a link, until the next hello.
+    /// The messages that wait for a link, by receiver. They are dropped at the next round of hellos, a few seconds
+    /// later.
     // Invariant: at most MAX_UNSENT, and none for a linked member.
     unsent: VecMap<NodeId, Vec<Message>>,
     next_call_back: Timestamp,
-    /// Members that it dials only for a call back, and until when. If that fails, it asks for none: two that cannot dial
-    /// each other would do so for ever.
+    /// The members that this node dials only to request or make a call back (a dial in the opposite direction), each
+    /// with the time until which that lasts. If one of these dials fails, the node requests no call back. Otherwise,
+    /// two nodes that cannot dial each other would request call backs for ever.
     // Invariant: this node is not among them.
     calling: VecMap<NodeId, Timestamp>,
 }
@@ -94,7 +98,7 @@ impl NeededLinks {
         peers.is_linked(node) || self.is_spare(node, members)
     }
 
-    /// Says whether to keep a link with a member, and where it is.
+    /// Tells the network layer whether to keep a link with a member, and at which addresses.
     pub(crate) fn tell(&self, node: NodeId, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let output = match members.whereabouts(node) {
             _ if node == self.me => return,
@@ -118,7 +122,8 @@ impl NeededLinks {
         outputs.push_back(output);
     }
 
-    /// Keeps the links with the neighbours and with `replica_peers`, and says what has changed.
+    /// Keeps the links with the gossip neighbours and with `replica_peers`, and tells the network layer what has
+    /// changed.
     fn choose(&mut self, replica_peers: Vec<NodeId>, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let needed = members.gossip().neighbours().map(|near| {
             near.chain(self.beside.iter().copied()).chain(replica_peers).collect::<BTreeSet<_>>()
@@ -134,8 +139,8 @@ impl NeededLinks {
         }
     }
 
-    /// Says which links need heartbeats. In a large swarm, gossip itself relies on them; and a member without data has no
-    /// replica peers that would notice its death.
+    /// Tells the network layer which links need heartbeats. In a large swarm all do, because gossip relies on them. So
+    /// does the link with a member without data, which has no replica peers that would notice its death.
     pub(crate) fn watch(&self, members: &KnownMembers, peers: &mut Peers, outputs: &mut VecDeque<Output>) {
         let is_small = !self.is_sparse();
         let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
@@ -160,7 +165,7 @@ impl NeededLinks {
         }
     }
 
-    /// A member doesn't need its link with this node.
+    /// Handles a member's message that it doesn't need its link with this node.
     pub(crate) fn hear_offer(
         &self,
         node: NodeId,
@@ -197,7 +202,7 @@ impl NeededLinks {
         self.unsent.contains_key(&to)
     }
 
-    /// The swarm has dissolved: its members may turn up in another one.
+    /// Stops dialling the spare members, because the swarm has dissolved and they may turn up in another one.
     pub(crate) fn forget_spare(&self, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
         let spare: Vec<_> = members.staying().filter(|node| !self.is_needed(*node)).collect();
         outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
@@ -238,7 +243,8 @@ impl NeededLinks {
         }
     }
 
-    /// `caller` cannot dial `called`.
+    /// Handles the message that `caller` cannot dial `called`: dials `caller` if this node is `called`, and otherwise
+    /// passes the message on.
     pub(crate) fn call_back(
         &mut self,
         from: NodeId,
@@ -272,15 +278,15 @@ impl JoinedMember {
         self.links.is_sparse()
     }
 
-    /// Members have changed.
+    /// Chooses the links again, because the members have changed.
     pub(crate) fn choose_links_again(&mut self) {
         self.links.find_neighbours(&self.members);
         self.choose_links();
         self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
     }
 
-    /// The ring or a group may have changed. A large swarm needs links with the nodes that hold the partitions of this
-    /// one, or should.
+    /// Chooses the links again, because the ring or a Raft group may have changed. In a large swarm, this node needs
+    /// links with the nodes that hold, or should hold, replicas of its partitions.
     pub(crate) fn choose_links(&mut self) {
         let is_large = self.members.gossip().neighbours().is_some();
         let mut replica_peers = Vec::new();
@@ -305,12 +311,12 @@ impl JoinedMember {
         self.links.choose(replica_peers, &self.members, &mut self.outputs);
     }
 
-    /// This node has tried whether a linked member can be dialled.
+    /// Records the result of a test whether a linked member can be dialled.
     pub fn dialled_back(&mut self, node: NodeId, has_answered: bool, now: Timestamp) {
         self.peers.note_dial_back(node, has_answered, now);
     }
 
-    /// A dial has failed.
+    /// Handles a failed dial of `node`, by asking that member to dial this node instead.
     pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
         self.links.ask_call_back(node, &self.members, &self.peers, &mut self.rng, &mut self.outputs, now);
     }

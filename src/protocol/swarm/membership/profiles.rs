@@ -1,7 +1,8 @@
-//! The members' labels, and which members have stopped rather than crashed.
+//! Tracks each member's *profile*: its labels, and whether it has stopped rather than crashed.
 //!
-//! A [`Profile`] holds for one incarnation of a member, and travels just ahead of that member's host. So a node that knows
-//! the host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
+//! A [`Profile`] holds for one incarnation of a member, and is sent just before that member's host (its machine and
+//! zone). So a node that knows the host knows the labels, and a restart ends the profile. A running member without
+//! labels has no profile, and costs nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,14 +19,16 @@ use roundtable_wire::{
     Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile, Refusal,
 };
 
-/// Time for a node to hear of all members after its start, and of the host of a new member.
+/// The time that a node needs to hear of all members after its start, or to hear the host of a new member.
 const LEARNING: Duration = Duration::from_secs(5);
 
-/// The known profiles, this node's included.
+/// The known profiles of the members, including this node's. A profile has a member's labels, and says whether the
+/// member has announced a stop.
 #[derive(Debug)]
 pub(crate) struct Profiles {
     known: VecMap<NodeId, Profile>,
-    /// The members that have died with their profiles, and have not named a run since. Gossip may tell of a return first.
+    /// The members that had a profile when they died, and have not sent their host since. Their labels may be outdated,
+    /// because gossip may report a member's return before its new profile arrives.
     doubted: BTreeSet<NodeId>,
 }
 
@@ -43,7 +46,7 @@ impl Profiles {
         self.get(node).is_some_and(|profile| profile.stops)
     }
 
-    /// Adds what a member has passed on. Returns whether it is news.
+    /// Merges a profile that another member has passed on. Returns whether it has changed the known one.
     fn merge(&mut self, node: NodeId, mut heard: Profile, hosts: &Hosts) -> bool {
         match self.get(node) {
             _ if hosts.get(&node).is_some_and(|host| heard.start < host.start) => return false,
@@ -69,14 +72,15 @@ impl Profiles {
         }
     }
 
-    /// This node keeps its labels in a new run.
+    /// Moves this node's profile to its new incarnation, so that it keeps its labels.
     pub(crate) fn set_run(&mut self, me: NodeId, start: u64) {
         if let Some(own) = self.known.get_mut(&me) {
             own.start = start;
         }
     }
 
-    /// A member's host says that it is in this run. If that is no news, the profile of the next one may have overtaken it.
+    /// Notes the incarnation in a member's host, and drops a profile of another incarnation if the host `is_news`.
+    /// Otherwise the profile stays, because it may belong to the next incarnation and have overtaken its host.
     pub(crate) fn note_run(&mut self, node: NodeId, start: u64, is_news: bool) {
         self.doubted.remove(&node);
         if is_news && self.get(node).is_some_and(|profile| profile.start != start) {
@@ -135,7 +139,7 @@ impl JoinedMember {
         }
     }
 
-    /// A linked member has announced its stop.
+    /// Records that a linked member has announced its stop.
     pub(crate) fn hear_stop(&mut self, node: NodeId) {
         if let Some(start) = self.hosts.others().get(&node).map(|host| host.start) {
             self.note_profile(node, Profile { start, labels: Labels::default(), stops: true });
@@ -153,8 +157,8 @@ impl JoinedMember {
         lost.len() > reached.len()
     }
 
-    /// The members for other applications. A new one is listed, and a dead one returns, as soon as its name and labels
-    /// are known.
+    /// The list of members for applications. A new member is listed, and a dead one is listed as alive again, as soon
+    /// as its name and labels are known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
         let view = self.view(now);
@@ -184,7 +188,7 @@ impl JoinedMember {
                 .zip(self.metadata.own().host.machine.as_ref())
                 .is_some_and(|(theirs, ours)| theirs != ours)
             {
-                // Such an address would lead to this machine instead.
+                // A loopback address would lead to this machine instead of the member's.
                 member.addresses.retain(|address| !is_loopback(address));
             }
             let name = if node == self.me {

@@ -1,9 +1,9 @@
-//! Replaces a member in memory as soon as its successor is there.
+//! Replaces a missing member that kept its data in memory as soon as a new member, its *successor*, joins.
 //!
-//! A deployment restarts applications one after the other. A node in memory returns as a new one, so if the old one
-//! kept its place on the ring, its partitions would have only two replicas when the next application ends. So a missing
-//! member in memory loses its place when another member joins. The ring changes then anyway. If the member was only cut
-//! off, it gets its place back, and the price is one move of its replicas.
+//! A deployment restarts applications one after the other. A node in memory returns with a new id, so if the old member
+//! kept its place on the ring, its partitions would have only two replicas when the next application exits. So a
+//! missing member in memory loses its place when another member joins. The ring changes then anyway. If the member was
+//! only cut off, it gets its place back, and the price is one move of its replicas.
 
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use roundtable_core::time::Timestamp;
 use roundtable_gossip::{Change, Member, MembershipConfig};
 use roundtable_ring::ReplicaCount;
 
-/// A successor may join this long before its predecessor becomes suspect.
+/// A new member counts as the successor of a missing one even if it joined this long before that member became suspect.
 const OVERLAP: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct Successors {
-    /// `false`: every dead member keeps its place for the time that the user has set.
+    /// Whether a new member replaces a missing member that kept its data in memory. If `false`, every dead member keeps
+    /// its place on the ring for the time that the user has set.
     are_expected: bool,
     /// When the last new member with data joined.
     last_joined: Option<Timestamp>,

@@ -1,14 +1,15 @@
 //! Delays moves of replicas while missing members are likely to return.
 //!
 //! The ring follows from gossip alone, so it drops a member `--replace-after` after its death. But when a switch has
-//! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks a
-//! missing member, a node copies no replica and no block to the members that it knew before:
+//! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks
+//! a missing member, a node copies no replica and no block to the members that it knew before. The *brake* is then on.
+//! This applies:
 //!
 //! - while it [is cut off](roundtable_wire::SwarmView::is_cut_off), and for a while afterwards;
-//! - for `--replace-after` from its restart, if gossip has no word of that member, as after a power cut.
+//! - for `--replace-after` from its restart, if gossip has not mentioned that member, as after a power cut.
 //!
-//! Waiting can't help a group that has too few voters, or one that is leaving, lost or given up. Such a group goes on.
-//! So do the copies for a member that joins.
+//! Waiting can't help a group that has too few voters, or has a voter that is leaving, has lost its data, or was
+//! expelled or removed. The moves of that group continue. So do the copies to a member that joins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,19 +22,21 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_replication::GroupStatus;
 
-/// The least wait after a disturbance, such as the moment for which a restarted node is alone.
+/// The least time for which moves of replicas wait after a disturbance, such as the moment in which a restarted node is
+/// alone.
 const MIN_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct MoveBrake {
-    /// `--replace-after`, which bounds every wait.
+    /// The value of `--replace-after`, which is the longest time for which any move of replicas is delayed.
     limit: Duration,
     cut_off_since: Option<Timestamp>,
-    /// The end of the wait after the last outage.
+    /// Until when moves of replicas are delayed after the last outage.
     outage_wait_ends: Timestamp,
-    /// The end of the wait for members that this node knew before its restart.
+    /// Until when this node waits for the members that it knew before its restart.
     restart_wait_ends: Timestamp,
-    /// While the brake is on: the members from the moment when it went on.
+    /// While moves of replicas are delayed, the members at the time when the delay began. Only members that joined
+    /// later get copies. `None`: moves are not delayed.
     earlier: Option<Arc<BTreeSet<NodeId>>>,
 }
 
@@ -54,12 +57,12 @@ impl MoveBrake {
         }
     }
 
-    /// Whether a member has joined since the brake went on.
+    /// Whether a member has joined since moves of replicas began to be delayed.
     pub(crate) fn is_newcomer(&self, node: NodeId) -> bool {
         self.earlier.as_ref().is_some_and(|earlier| !earlier.contains(&node))
     }
 
-    /// An operator has given up the missing members.
+    /// Ends all delays, because an operator has given up on the missing members.
     pub(crate) fn release(&mut self) {
         *self = Self::new(self.limit);
     }
@@ -69,7 +72,7 @@ impl MoveBrake {
         (4 * length).max(MIN_WAIT).min(self.limit)
     }
 
-    /// Returns whether an outage lasts, or the wait after one.
+    /// Updates the state of the outage. Returns whether the node is cut off, or still waits after having been cut off.
     fn follow_outage(&mut self, is_cut_off: bool, now: Timestamp) -> bool {
         if is_cut_off {
             self.cut_off_since.get_or_insert(now);
@@ -86,12 +89,12 @@ impl JoinedMember {
         self.brake.earlier.is_some()
     }
 
-    /// The members that get no copies while the brake is on.
+    /// The members that get no new replicas while moves are delayed. `None`: moves are not delayed.
     pub fn braked_members(&self) -> Option<&Arc<BTreeSet<NodeId>>> {
         self.brake.earlier.as_ref()
     }
 
-    /// Call it after each change of the ring, and before groups move.
+    /// Decides whether moves of replicas are delayed. Call it after each change of the ring, and before groups move.
     pub(crate) fn update_brake(&mut self, now: Timestamp) {
         // Members that have stopped in order count too: they are the likeliest to return.
         let is_cut_off = self.members.missing().next().is_some() && self.view(now).is_cut_off(|_| false);
@@ -109,13 +112,13 @@ impl JoinedMember {
         }
     }
 
-    /// The members that this node knew before its restart, has no word of, and still waits for.
+    /// The members that this node knew before its restart, has not heard of since, and still waits for.
     pub(crate) fn awaited_since_restart(&self, now: Timestamp) -> impl Iterator<Item = NodeId> {
         let unheard = self.members.unknown().map(|member| member.node);
         unheard.filter(move |node| now < self.brake.restart_wait_ends && !self.members.is_given_up(*node))
     }
 
-    /// Whether waiting can't help a group.
+    /// Whether a group's replicas must move at once, because waiting for missing members can't help it.
     pub(crate) fn is_urgent(&self, group: &GroupStatus) -> bool {
         let wanted = self.members.policy().replicas().get().min(self.placement.members().len());
         group.voters.len() < wanted
@@ -126,7 +129,7 @@ impl JoinedMember {
                 .any(|node| self.members.is_leaving(*node) || self.members.is_given_up(*node))
     }
 
-    /// Whether the brake holds a step back.
+    /// Whether a step must wait, because moves are delayed while missing members may return.
     pub(crate) fn is_braked(&self, step: &PlacementStep, group: &GroupStatus, now: Timestamp) -> bool {
         // A voter that leaves becomes a learner first.
         let mut replicas = group.voters.iter().chain(&group.learners);

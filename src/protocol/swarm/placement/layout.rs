@@ -13,10 +13,10 @@ use roundtable_wire::Request;
 #[derive(Debug)]
 pub(crate) struct PartitionLayout {
     swarm: SwarmId,
-    /// The partitions at the depth that all have reached.
-    // Invariant: that is the depth of this node's growth.
+    /// The swarm's partitions after the last doubling that all of them have completed.
+    // Invariant: the depth of this division equals that of the growth in this node's metadata.
     division: Division,
-    /// The furthest that the swarm is said to have grown.
+    /// The furthest progress in doubling the partitions that this node has heard of.
     // Invariant: this node's growth <= heard.
     heard: Growth,
 }
@@ -35,7 +35,7 @@ impl PartitionLayout {
         self.division
     }
 
-    /// Returns whether the partitions have changed.
+    /// Sets the division that all partitions have reached. Returns whether it has changed.
     pub(crate) fn reach(&mut self, division: Division) -> bool {
         std::mem::replace(&mut self.division, division) != division
     }
@@ -48,7 +48,8 @@ impl PartitionLayout {
         self.heard = self.heard.max(growth);
     }
 
-    /// The partition on the ring that a group belongs to: its own, or during a growth its parent's.
+    /// The partition on the ring that decides where a Raft group is placed: the group's own, or its parent's while the
+    /// swarm doubles its partitions.
     pub(crate) fn on_ring(&self, id: PartitionId) -> Option<Span> {
         self.division.with_id(PartitionId(id.0 % self.division.count().get()))
     }
@@ -77,7 +78,7 @@ impl PartitionLayout {
         RingPosition::of_key(self.swarm.placed_by(key))
     }
 
-    /// The partition that has a key, by the replicas of this node.
+    /// The partition that has a key, according to this node's own replicas.
     pub(crate) fn holder_of(
         &self,
         key: &[u8],

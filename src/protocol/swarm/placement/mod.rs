@@ -1,8 +1,8 @@
-//! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
-//! move towards it.
+//! Places partitions on members: each change of the members produces a new ring, and the Raft groups that this node
+//! leads move towards it.
 //!
-//! The ring follows from what gossip says, with the age of each death, so all members compute the same one. What only this
-//! node has seen may delay a step, but doesn't change the ring.
+//! The ring follows from what gossip says, including how long each dead member has been dead, so all members compute
+//! the same ring. What only this node has seen may delay a move, but doesn't change the ring.
 
 pub(crate) mod brake;
 pub(crate) mod domains;
@@ -37,36 +37,42 @@ use roundtable_replication::{GroupStatus, MultiRaft, Role};
 use roundtable_ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_wire::{Message, NodeName, PeerView, StartPhase};
 
-/// How long the groups wait for another change of the ring before they move.
+/// How long the Raft groups wait for another change of the ring before their replicas move.
 const SETTLE: Duration = Duration::from_millis(200);
 /// Interval between steps while a group differs from the ring.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks of the groups while all match the ring.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// A ring that has not changed for this long has all the members that gossip can tell of.
+/// If the ring has not changed for this long, it has all the members that gossip will report.
 const STEADY_AFTER: Duration = Duration::from_secs(5);
 /// Least time between attempts to transfer the leadership of one group.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
-/// The most groups led by one node that bring up learners at the same time.
+/// The most Raft groups that one leader fills new replicas for at the same time.
 const MAX_MOVES: usize = 16;
-/// In a large swarm, each member adds this to the least time between two rings: the work of building one grows with them.
+/// In a large swarm, each member adds this to the least time between two rebuilds of the ring, because the work of a
+/// rebuild grows with the number of members.
 const RING_PAUSE: Duration = Duration::from_millis(2);
 
-/// A member that is remembered across a restart.
+/// A member that this node saves on its disk, in order to dial it after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RememberedMember {
+    /// The member's node id.
     pub node: NodeId,
+    /// The member's share of the data, relative to the other members.
     pub weight: u32,
+    /// The multiaddresses that the member last announced.
     pub addresses: Vec<String>,
 }
 
-/// What else a node remembers about the members, itself included.
+/// What a node saves about the members in addition to their addresses and hosts: their names, the replaced members, and
+/// whether the node itself is still joining.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberNotes {
     pub(super) names: Vec<(NodeId, NodeName)>,
-    /// This node has never been ready in its swarm.
+    /// Whether this node has never been ready in its swarm.
     pub is_joining: bool,
-    /// These have a file of their own, because released versions read the notes.
+    /// The members that were replaced while they were away. They are saved in a file of their own, because released
+    /// versions read the file with the other fields.
     #[serde(skip)]
     pub past: PastMembers,
 }
@@ -79,7 +85,7 @@ struct LeadTransfer {
     at: Timestamp,
 }
 
-/// The ring, what it was built from, and when to look at it again.
+/// The current ring, the inputs from which it was built, and when to rebuild it or to compare the Raft groups with it.
 #[derive(Debug)]
 pub(super) struct ReplicaPlacement {
     ring: Ring,
@@ -90,17 +96,18 @@ pub(super) struct ReplicaPlacement {
     level: Level,
     /// Whether members or hosts may have changed since the ring was built.
     is_stale: bool,
-    /// In a large swarm, the ring is not built again before this time.
+    /// In a large swarm, the ring is not rebuilt before this time.
     next_build: Timestamp,
-    /// When to compare the groups with the ring next.
+    /// When this node next compares the replicas of its Raft groups with the ring.
     reconcile_at: Timestamp,
     /// When the ring last changed.
     built_at: Timestamp,
-    /// When the next dead member leaves the ring.
+    /// When the next dead member loses its position on the ring.
     next_expiry: Timestamp,
-    /// This node's last transfer of each group, if it is still linked with the receiver.
+    /// For each partition, this node's last attempt to transfer the leadership. An entry is dropped when the link with
+    /// the receiver breaks.
     transferred: VecMap<PartitionId, LeadTransfer>,
-    /// Whether the node has reported that its data depends on members in memory.
+    /// Whether the node has reported that the data on its disk needs members in memory for a quorum.
     depends_on_memory: bool,
 }
 
@@ -155,12 +162,12 @@ impl ReplicaPlacement {
         &self.hosts
     }
 
-    /// Members or hosts may have changed.
+    /// Notes that members or hosts may have changed, so that the ring is rebuilt.
     pub(super) fn mark_stale(&mut self) {
         self.is_stale = true;
     }
 
-    /// Lets the groups wait for another change of the ring.
+    /// Delays the next move of replicas for a moment, in case the ring changes again.
     pub(super) fn settle(&mut self, now: Timestamp) {
         self.reconcile_at = now + SETTLE;
     }
@@ -316,7 +323,7 @@ impl JoinedMember {
         self.placement.reconcile_soon(self.placement.next_expiry);
     }
 
-    /// When a dead member leaves the ring.
+    /// When a dead member loses its position on the ring.
     fn expiry_of(&self, member: &Member) -> Timestamp {
         match self.members.get(self.me) {
             Some(me) if planted(Mutation::RestartRenewsDeath) => {
@@ -360,7 +367,7 @@ impl JoinedMember {
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let mut hosts = hosts.unwrap_or_default();
-        // A new run changes no ring.
+        // A member's new incarnation must not change the ring.
         for host in hosts.values_mut() {
             host.start = 0;
         }
@@ -458,8 +465,8 @@ impl JoinedMember {
             && !planted(Mutation::LeadersDispute)
     }
 
-    /// Before a group shrinks, each linked voter that remains must have answered since the ring changed: a node that hangs
-    /// keeps its link for seconds. Returns whether all have, and pings the others.
+    /// Before a group shrinks, each linked voter that remains must have responded to a ping since the ring changed: a
+    /// node that hangs keeps its link for seconds. Returns whether all have, and pings the others.
     fn confirm_remaining(
         &mut self,
         group: &GroupStatus,
@@ -479,7 +486,8 @@ impl JoinedMember {
         have_answered
     }
 
-    /// The next step of a group that this node leads, and whether a learner of it is on its way to a vote.
+    /// The next step of a group that this node leads, and whether the group has a learner that is catching up in order
+    /// to vote.
     fn next_step(&self, partition: PartitionId, group: &GroupStatus) -> (Option<PlacementStep>, bool) {
         if let Some(node) = self.stepping_down(group) {
             return (Some(PlacementStep::Replace { promote: Vec::new(), remove: vec![node] }), false);
@@ -519,7 +527,7 @@ impl JoinedMember {
         )
     }
 
-    /// What this node has seen of its peers, and why it leads partitions of theirs.
+    /// What this node has observed about its peers, and why it leads any partitions that they own.
     pub(crate) fn peer_report(&self, now: Timestamp) -> Vec<PeerView> {
         let led = |(id, _)| {
             Some((*self.placement.placed_for(id, &self.layout).first()?, self.driver.group(id)?.voters))

@@ -1,9 +1,10 @@
-//! Places replicas around members that have no room for them.
+//! Chooses other members for replicas that don't fit into the memory of the member that the ring has chosen.
 //!
 //! The ring follows weights, not loads, so it may give a member more than its memory holds. That member refuses the
-//! snapshot (`replication`), and stays a learner without data, which the leader asks again from time to time. Meanwhile
-//! another member stands in: one that votes already, else the heaviest. If none has room, the group keeps the voters that
-//! it has, dead ones too. Only one that leaves or is removed goes without a successor.
+//! snapshot (see `roundtable-replication`), and stays a learner without data, which the leader asks again from time to
+//! time. Meanwhile, another member holds the replica: one that votes already, or else the one with the highest weight.
+//! If no member has room, the group keeps its current voters, including dead ones. Only a voter that leaves or is
+//! removed is dropped without a successor.
 
 use std::cmp::Reverse;
 
@@ -12,17 +13,17 @@ use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
 use roundtable_replication::GroupStatus;
 
-/// After this many refusals, a group tries no further member.
+/// After this many members have refused a partition for lack of memory, its leader tries no further member.
 const MAX_REFUSALS: usize = 6;
 
-/// Whether the only voter of a group has found no room for it on another member.
+/// Whether a group has only one voter, and all its learners have refused the partition for lack of memory.
 pub(crate) fn is_stranded(group: &GroupStatus) -> bool {
     group.voters.len() == 1
         && !group.learners.is_empty()
         && without_room(group).count() == group.learners.len()
 }
 
-/// The nodes that have refused the group's state; known only to its leader.
+/// The nodes that have refused the group's state for lack of memory. Only the group's leader knows them.
 pub(crate) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> + Clone {
     group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
 }
@@ -34,7 +35,8 @@ pub(crate) fn is_displaced(wanted: &[NodeId], group: &GroupStatus) -> bool {
 }
 
 impl ReplicaPlacement {
-    /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
+    /// Replaces each target that has no room in its memory by another member, if there is one. The replacements come
+    /// last, so none becomes the owner.
     pub(crate) fn with_room(
         &self,
         mut targets: Vec<NodeId>,

@@ -1,11 +1,13 @@
-//! Brings transactions over several partitions to an end, whether or not their clients still live.
+//! Completes transactions over several partitions, even if their clients have exited. One partition, the transaction's
+//! *home*, decides whether it commits. The others are its *participants*.
 //!
 //! The leader of a transaction's home tells every participant what the home decided, until all have confirmed it. The
 //! leader of a participant that hears nothing asks the home; if the home has decided nothing by then, it aborts the
-//! transaction. So asking comes late: it would end the transaction of a client that is only slow.
+//! transaction. So a participant waits before it asks, because asking too early would abort the transaction of a client
+//! that is only slow.
 //!
-//! Any message may be lost, arrive twice or reach a node that no longer leads: the partitions' logs decide, and all is
-//! repeated.
+//! Any message may be lost, arrive twice or reach a node that no longer leads: the partitions' logs decide, and every
+//! message is repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,53 +21,63 @@ use roundtable_wire::{MAX_NOTICES, TransactionNotice};
 
 /// Interval at which a leader repeats decisions, and asks for those that it has not heard.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Confirmations wait this long for others, to share a log entry.
+/// How long confirmations of commits wait for further ones, so that they can share a log entry.
 const SETTLE_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of notices that a leader repeats at once for one partition.
 const MAX_REPEATED: usize = 4096;
-/// Maximum number of own proposals without an outcome. Beyond it, notices are dropped, and repeated by their senders.
+/// The maximum number of this node's proposals for transactions that have no outcome yet. Beyond it, notices are
+/// dropped, and their senders repeat them.
 const MAX_PROPOSED: usize = 4096;
-/// Marks the request ids of own proposals. Requests are numbered from 0.
+/// The bit that marks the request id of a proposal that this node makes for a transaction. The ids of clients' requests
+/// count up from 0.
 const OWN_TAG: u64 = 1 << 63;
 
-/// What this node knows and does about transactions of the partitions that it leads.
+/// The state with which this node completes the transactions of the partitions that it leads. It exchanges decisions
+/// and confirmations between each transaction's *home* partition, which decides, and the other participants.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// Partitions with transactions that are not settled.
+    /// The partitions that have transactions which are undecided, or which not all participants have confirmed.
     open: VecMap<PartitionId, TransactionProgress>,
-    /// Partitions that may have decided something since the last iteration.
+    /// The partitions that may have prepared or decided a transaction since this node last sent notices.
     changed: BTreeSet<PartitionId>,
-    /// Decisions to propose to their participants.
+    /// The decisions about transactions that this node has yet to propose, by the participating partition whose log
+    /// gets them.
     decided: VecMap<PartitionId, Vec<Decision>>,
-    /// Confirmations to propose to their homes.
+    /// The participants' confirmations of commits that this node has yet to propose, by the transaction's home
+    /// partition.
     confirmed: VecMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
-    /// When to propose them; only if there are any.
+    /// When to propose the confirmations in `confirmed`. `None`: there are none.
     settle_at: Option<Timestamp>,
-    /// Participants that have asked their home for a decision, each with the transaction.
+    /// The requests for a decision that this node has yet to propose: each is a transaction, and the participating
+    /// partition that asks about it.
     asked: Vec<(TransactionId, PartitionId)>,
-    /// Own proposals, and what to do with their outcome.
+    /// The log entries that this node has proposed for transactions, by request id, each with what to do when its
+    /// outcome arrives.
     proposed: BTreeMap<u64, Proposed>,
     next_request_id: u64,
 }
 
-/// How far the leader of a partition has come in sending decisions and repeating them. Commits and locks are ordered by
-/// one sequence of versions.
+/// How far the leader of a partition has got in sending and repeating the decisions about transactions. Commits, and
+/// the locks that transactions take on keys, are ordered by one sequence of versions.
 #[derive(Debug)]
 struct TransactionProgress {
-    /// The last commit that the participants were told of.
+    /// The version of the last commit that this leader has sent to the participants.
     told: Version,
-    /// What was not settled at the last repetition, and still is not, has waited for [`REPEAT_INTERVAL`].
+    /// The partition's latest version when the leader last repeated its notices. An unfinished transaction up to this
+    /// version has waited for [`REPEAT_INTERVAL`] by the next repetition.
     waiting_since: Version,
     repeat_at: Timestamp,
 }
 
 #[derive(Debug)]
 enum Proposed {
-    /// Confirm these commits to their homes.
+    /// The proposal applies decisions in a participating partition. Once it is applied, confirm these commits to their
+    /// home partitions.
     Decisions { participant: PartitionId, commits: Vec<TransactionId> },
-    /// Tell the participant.
+    /// The proposal asks the home partition for its decision about a transaction. Once it is applied, send the decision
+    /// to the participant `from`.
     Inquiry { id: TransactionId, from: PartitionId },
-    /// Nothing follows.
+    /// The proposal's outcome needs no further message.
     Settlement,
 }
 
@@ -78,12 +90,13 @@ impl Transactions {
             && self.settle_at.is_none()
     }
 
-    /// Whether the request id is one of an own proposal.
+    /// Whether the request id belongs to a proposal that this node has made for a transaction.
     pub(crate) fn owns(request_id: u64) -> bool {
         request_id & OWN_TAG != 0
     }
 
-    /// A partition that this node leads has locked keys or decided, or this node has come to lead it.
+    /// Notes that a partition that this node leads has locked keys or decided a transaction, or that this node has
+    /// become its leader.
     pub(crate) fn changed(&mut self, partition: PartitionId) {
         self.changed.insert(partition);
     }
@@ -93,7 +106,7 @@ impl Transactions {
         repeats.chain(self.settle_at).min().unwrap_or(Timestamp::NEVER)
     }
 
-    /// The number of own proposals so far.
+    /// The number of proposals that this node has made for transactions so far.
     pub(crate) fn proposals(&self) -> u64 {
         self.next_request_id
     }
@@ -157,7 +170,8 @@ impl Transactions {
         }
     }
 
-    /// Repeats what has waited for long, and asks for decisions.
+    /// Repeats the commits that participants have not confirmed for a while, and asks the home partitions for overdue
+    /// decisions.
     fn repeat(
         &mut self,
         driver: &mut MultiRaft,
@@ -188,7 +202,7 @@ impl Transactions {
         }
     }
 
-    /// Proposes what the notices so far ask for.
+    /// Proposes the decisions, inquiries and confirmations that the received notices call for.
     pub(crate) fn propose_noted(&mut self, driver: &mut MultiRaft, now: Timestamp) {
         for (partition, decisions) in std::mem::take(&mut self.decided) {
             let mut rest = &decisions[..];
@@ -235,7 +249,8 @@ impl Transactions {
         driver.propose(partition, request_id, None, operation, now);
     }
 
-    /// The notices that follow from an own proposal. After anything but a reply, the sender of its notice repeats that.
+    /// Handles the outcome of one of this node's proposals, and returns the notices that follow. If the outcome is not
+    /// a reply, the sender of the original notice repeats it.
     pub(crate) fn outcome(&mut self, request_id: u64, outcome: Outcome) -> Vec<TransactionNotice> {
         let (Some(proposed), Outcome::Reply(reply)) = (self.proposed.remove(&request_id), outcome) else {
             return Vec::new();

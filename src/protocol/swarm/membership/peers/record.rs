@@ -1,4 +1,5 @@
-//! What a node has seen of one peer: the faults of their link, and its round trips. Also the syncs of its own disk.
+//! Keeps the measurements by which leaders are chosen: the stalls and breaks of the link with a peer, that link's
+//! round-trip times, and the sync times of this node's disk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,20 +9,23 @@ use roundtable_core::time::Timestamp;
 /// A link becomes unsteady with this many stalls within [`STALL_WINDOW`]. Breaks count too, the first as two.
 const STALLS: usize = 4;
 const STALL_WINDOW: Duration = Duration::from_secs(10);
-/// It also becomes unsteady with this many breaks within [`RECENT`]. So a restart or two cost nothing.
+/// A link also becomes unsteady with this many breaks within [`RECENT`]. So one or two restarts of a peer have no
+/// effect.
 const BREAKS: usize = 3;
-/// How long a fault counts.
+/// How long a stall or break of a link counts as recent.
 const RECENT: Duration = Duration::from_secs(40);
-/// The most faults that are kept, per peer.
+/// The most stalls and breaks that are remembered for one peer.
 const MAX_FAULTS: usize = 64;
 /// How long an unsteady link must work to be steady again. Doubles with each relapse, up to [`MAX_PROBATION`].
 const PROBATION: Duration = Duration::from_secs(8);
 const MAX_PROBATION: Duration = Duration::from_secs(256);
-/// After this time without a fault, a relapse counts as the first.
+/// After this time without a stall or break, a link's history is forgotten, so its next probation is the shortest
+/// again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
-/// The round trips that are kept, per link: those of about 6 s.
+/// The number of round-trip times that are kept for a link, which covers about 6 s.
 pub(super) const SAMPLES: usize = 16;
-/// The seconds with syncs that are kept. Idle seconds prove nothing, so they don't count.
+/// The number of seconds whose longest sync is kept. Seconds without a sync say nothing about the disk, so they don't
+/// count.
 const SYNC_SECONDS: usize = 60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,18 +34,19 @@ enum Fault {
     Break,
 }
 
-/// The stalls and breaks of the links with one peer.
+/// The recent stalls (late responses to pings) and breaks of the link with one peer. Too many of them make the link
+/// count as *unsteady* for a while.
 #[derive(Debug, Default)]
 pub(super) struct FaultHistory {
-    /// Each with its end, the oldest first.
+    /// The faults, each with the time at which it ended, the oldest first.
     faults: VecDeque<(Timestamp, Fault)>,
     probation: Duration,
     unsteady_until: Timestamp,
 }
 
 impl FaultHistory {
-    /// Something was held up from `began` until now. One pause delays several pings, and counts once: returns whether
-    /// this stall is a new one.
+    /// Records a stall that lasted from `began` until now. One pause delays several pings, but counts only once.
+    /// Returns whether this stall is a new one.
     pub(super) fn note_stall(&mut self, began: Timestamp, now: Timestamp) -> bool {
         let is_new = self.faults.back().is_none_or(|(ended, _)| *ended <= began);
         if is_new {
@@ -54,7 +59,8 @@ impl FaultHistory {
         self.note(Fault::Break, now);
     }
 
-    /// The link is up again. The time without one has proved nothing, so a probation that it interrupted starts anew.
+    /// Notes that the link is up again. The time without a link has proved nothing, so a probation that the break
+    /// interrupted starts again.
     pub(super) fn note_return(&mut self, now: Timestamp) {
         if self.within(RECENT, now).next().is_some_and(|(broke, _)| self.is_unsteady(broke)) {
             self.unsteady_until = now + self.probation;
@@ -79,7 +85,7 @@ impl FaultHistory {
         }
     }
 
-    /// The latest first.
+    /// The faults within this window of time, the latest first.
     fn within(&self, window: Duration, now: Timestamp) -> impl Iterator<Item = (Timestamp, Fault)> {
         self.faults.iter().rev().copied().take_while(move |(at, _)| now.since(*at) < window)
     }
@@ -97,12 +103,13 @@ impl FaultHistory {
     }
 }
 
-/// The latest round trips of a link. Load lengthens some of them, and distance all.
+/// The latest round-trip times of a link. Load lengthens only some of them, while distance lengthens all, so the
+/// shortest one measures the distance.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips(VecDeque<Duration>);
 
 impl RoundTrips {
-    /// A busy node's queues may never be empty, so its round trips don't raise the shortest.
+    /// Records a round trip. A busy node's queues may never be empty, so its round trips don't raise the shortest time.
     pub(super) fn note(&mut self, took: Duration, is_busy: bool) {
         let took = self.shortest().filter(|_| is_busy).map_or(took, |shortest| shortest.min(took));
         if self.0.len() == SAMPLES {
@@ -128,9 +135,11 @@ impl RoundTrips {
     }
 }
 
-/// The round trip of a link without its queues. Unlike [`RoundTrips`], it follows a path that gets longer under load.
+/// An estimate of a link's round-trip time without queueing delay. Unlike the shortest of [`RoundTrips`], it follows a
+/// network path that gets longer while the link is under load.
 ///
-/// Queues swing, and distance doesn't. So a busy link counts as longer only when three round trips agree within an eighth.
+/// Queueing delay varies, and distance doesn't. So the estimate for a busy link rises only when three round trips agree
+/// within an eighth.
 #[derive(Debug, Default)]
 pub(super) struct BaseRoundTrip {
     base: Duration,
@@ -153,12 +162,13 @@ impl BaseRoundTrip {
     }
 }
 
-/// The longest sync in each of the last seconds with syncs, the oldest first. So a few long syncs count like many short ones.
+/// The longest sync of this node's disk in each of the last seconds in which it synced, the oldest first. Counting
+/// seconds instead of syncs gives a few long syncs the same weight as many short ones.
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes(VecDeque<(Timestamp, Duration)>);
 
 impl SyncTimes {
-    /// A sync has ended. It counts for each second that it took.
+    /// Records a finished sync. A long sync counts once for each second that it took.
     pub(super) fn note(&mut self, took: Duration, now: Timestamp) {
         if let Some((_, longest)) = self.0.back_mut().filter(|(began, _)| now.since(*began).as_secs() == 0) {
             *longest = took.max(*longest);
@@ -169,17 +179,18 @@ impl SyncTimes {
         self.0.drain(..self.0.len().saturating_sub(SYNC_SECONDS));
     }
 
-    /// Forgets what is older than any probation.
+    /// Forgets the syncs that are older than the longest probation of a link.
     pub(super) fn expire(&mut self, now: Timestamp) {
         self.forget(self.0.partition_point(|(began, _)| now.since(*began) >= MAX_PROBATION));
     }
 
-    /// Begins anew. Disks can only be compared over the same time.
+    /// Forgets the earlier syncs, because disks can only be compared over the same period.
     pub(super) fn restart(&mut self) {
         self.forget(self.0.len());
     }
 
-    /// The last second stays: without it, a slow disk would pass for a fast one.
+    /// Drops this many of the `oldest` seconds, but never the last one: without it, a slow disk would pass for a fast
+    /// one.
     fn forget(&mut self, oldest: usize) {
         self.0.drain(..oldest.min(self.0.len().saturating_sub(1)));
     }
@@ -193,7 +204,8 @@ impl SyncTimes {
         self.0.len()
     }
 
-    /// The time that a sync has reached in this many seconds, or in all if there are fewer.
+    /// The sync time that was reached or exceeded in this many of the recorded seconds, or in all of them if there are
+    /// fewer.
     pub(super) fn reached_in(&self, seconds: usize) -> Duration {
         let mut times: Vec<_> = self.0.iter().map(|(_, took)| *took).collect();
         times.sort_unstable();
