@@ -10,19 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::JoinedMember;
-use super::placement::STEP_INTERVAL;
 use super::routing::transactions::Transactions;
 use crate::Output;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::member::MemberState;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
-use roundtable_replication::{GroupStatus, Outcome};
+use roundtable_replication::Outcome;
 use roundtable_ring::Span;
 use roundtable_state_machine::{Decision, Key, Operation, Query, QueryResult, Reply, Sender, StateMachine};
-use roundtable_wire::{
-    Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
-};
+use roundtable_wire::{Consistency, MAX_WAIT_MS, Recipient, Refusal, Request, Response};
 
 /// The most requests per node that wait for a key to change.
 const MAX_WAITS: usize = 16 * 1024;
@@ -49,6 +45,10 @@ impl WaitDeadlines {
         if let Some(due) = self.by_request_id.remove(&request_id) {
             self.by_time.remove(&(due, request_id));
         }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_request_id.len()
     }
 
     pub(super) fn next_due(&self) -> Timestamp {
@@ -176,62 +176,6 @@ impl JoinedMember {
         piece.map_or(Response::Refused(Refusal::NoExport), Response::Piece)
     }
 
-    /// Restarts a partition from this node's replica alone, or empty, because the majority is gone for good. `number` is
-    /// the partition's at this depth.
-    pub(crate) fn recover(
-        &mut self,
-        (depth, number): (u8, PartitionId),
-        empty: bool,
-        now: Timestamp,
-    ) -> Result<(), Refusal> {
-        if !self.members.takes_data() {
-            return Err(Refusal::BadRequest("this node holds no data: recover on another one".to_owned()));
-        }
-        let Some(partition) = self.layout.id_of(number, depth, &self.leaders) else {
-            return Err(Refusal::BadRequest(format!("there is no partition {number}")));
-        };
-        if let Some((kept, ..)) = self.kept_by_others().find(|(_, keeper, _)| *keeper == partition) {
-            let kept = self.layout.number_of(kept);
-            let why = format!(
-                "its replica has missed a split, and has keys of partition {kept}: recover that one first"
-            );
-            return Err(Refusal::BadRequest(why));
-        }
-        self.driver.set_level(self.level());
-        let result = if empty {
-            let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
-            self.driver.recover_empty(partition, term, now)
-        } else {
-            self.driver.recover(partition, now)
-        };
-        result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
-        self.brake.release();
-        self.placement.mark_stale();
-        tracing::warn!(partition = %number, empty, "a new generation of the partition begins here");
-        self.placement.reconcile_soon(now + STEP_INTERVAL);
-        Ok(())
-    }
-
-    /// [`MultiRaft::kept_by_others`](roundtable_replication::MultiRaft::kept_by_others), unless they have a leader.
-    fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
-        self.driver
-            .kept_by_others()
-            .filter(|(id, ..)| !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers))
-    }
-
-    /// While the swarm grows: the children that have no leader, and no copy on this node. A view doesn't count children, so
-    /// `recover` learns of one that is lost only from a status.
-    fn missed_children(&self) -> impl Iterator<Item = PartitionId> {
-        let children = self.leaders.partition_ids().skip(self.partitions() as usize);
-        children
-            .filter(|id| {
-                self.members.takes_data()
-                    && self.driver.lacks(*id)
-                    && !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers)
-            })
-            .filter(|_| !planted(Mutation::LostChildUnnamed))
-    }
-
     /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
     fn serve_at(
         &mut self,
@@ -282,7 +226,7 @@ impl JoinedMember {
                 }
             }
             Request::Wait { partition, watch, timeout_ms, .. } => {
-                if self.waits.by_request_id.len() >= MAX_WAITS {
+                if self.waits.len() >= MAX_WAITS {
                     return Err(Box::new(Response::Refused(Refusal::Overloaded)));
                 }
                 let timeout = Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)));
@@ -392,111 +336,5 @@ impl JoinedMember {
             self.outputs.push_back(Output::Respond { request_id: retry, response: response.clone() });
         }
         self.outputs.push_back(Output::Respond { request_id, response });
-    }
-
-    /// This node's view of the swarm, by which clients route requests: the members, and the leader of each partition.
-    pub fn view(&self, now: Timestamp) -> SwarmView {
-        let on_ring = |node: NodeId| self.placement.ring().members().contains(&node);
-        let known = self.members.all().filter(|member| self.members.is_listed(member.node, &self.peers)).map(
-            |member| MemberView {
-                node: member.node,
-                addresses: member.addresses.clone(),
-                weight: member.weight,
-                state: member.state,
-                since_ms: Some(u64::try_from(now.since(member.since).as_millis()).unwrap_or(u64::MAX)),
-                draining: member.draining,
-                on_ring: on_ring(member.node),
-            },
-        );
-        let unknown = self.members.unknown().map(|member| MemberView {
-            node: member.node,
-            addresses: member.addresses.clone(),
-            weight: member.weight,
-            state: MemberState::Dead,
-            since_ms: None,
-            draining: false,
-            on_ring: on_ring(member.node),
-        });
-        let members = known.chain(unknown).collect();
-        // The driver knows best what this node leads.
-        let may_lead = |node: &NodeId| {
-            let is_present = || self.members.get(*node).is_some_and(|member| member.state.is_present());
-            *node != self.me && (self.peers.is_linked(*node) || is_present())
-        };
-        let leaders = self
-            .layout
-            .division()
-            .spans()
-            .map(Span::id)
-            .map(|partition| {
-                let known = || self.leaders.of(partition).filter(may_lead);
-                self.driver.leader(partition).or_else(known)
-            })
-            .collect();
-        SwarmView {
-            swarm: self.id,
-            name: self.name.clone(),
-            partitions: self.partitions(),
-            node: self.me,
-            members,
-            leaders,
-        }
-    }
-
-    /// How often this node became the leader of a partition.
-    pub fn elections(&self) -> u64 {
-        self.leaders.elections
-    }
-
-    /// Holders and waiters of locks, in the partitions that this node leads.
-    pub(crate) fn claims(&self) -> u64 {
-        let led =
-            self.leaders.partition_ids().filter(|partition| self.driver.leader(*partition) == Some(self.me));
-        led.filter_map(|partition| self.driver.state(partition)).map(|state| state.claims() as u64).sum()
-    }
-
-    /// Requests that wait for a change.
-    pub(crate) fn watches(&self) -> u64 {
-        self.waits.by_request_id.len() as u64
-    }
-
-    pub(crate) fn status(&self) -> Vec<PartitionStatus> {
-        let mut groups: BTreeMap<_, _> = self
-            .leaders
-            .partition_ids()
-            .filter_map(|id| {
-                Some((self.layout.number_of(id), (self.driver.group(id)?, self.driver.quorum(id))))
-            })
-            .collect();
-        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.layout.number_of(id), (group, None))));
-        let mut replicas: Vec<PartitionStatus> = groups
-            .into_iter()
-            .map(|(partition, (group, quorum))| {
-                let (voters, learners) =
-                    quorum.map_or((group.voters, group.learners), |quorum| quorum.to_lists());
-                let refused = group.progress.iter().filter(|replica| replica.too_large);
-                PartitionStatus {
-                    partition,
-                    leader: group.leader,
-                    has_quorum: group.has_quorum,
-                    voters,
-                    learners,
-                    keys: group.keys as u64,
-                    bytes: group.bytes as u64,
-                    applied: group.applied,
-                    log_entries: group.log_entries as u64,
-                    lag: group.progress.iter().map(|replica| replica.lag).max().unwrap_or_default(),
-                    term: group.term,
-                    last: group.last,
-                    damaged: group.damaged,
-                    too_large_for: refused.map(|replica| replica.node).collect(),
-                }
-            })
-            .collect();
-        replicas.extend(
-            self.missed_children().map(|id| PartitionStatus::without_state(self.layout.number_of(id))),
-        );
-        replicas.sort_by_key(|replica| replica.partition);
-        replicas
     }
 }
