@@ -60,9 +60,10 @@ pub mod wasm;
 pub mod datasets;
 
 // An operator's tools.
-mod admin;
 #[doc(hidden)]
 pub mod backup;
+
+mod admin;
 #[cfg_attr(doc, doc(hidden))]
 pub mod invite;
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 //!
 //! [`Dataset`] names a dataset, [`DatasetWriter`] cuts a stream into blocks and sends each to its
 //! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, `transfer` moves
-//! one block, and `chain` lets its replicas pass it on. `sealing` ends a write, `backup` adds datasets to backups, and `census` counts their copies.
+//! one block, and `chain` lets its replicas pass it on. `sealing` ends a write, and `census` counts the copies of datasets.
 //!
 //! Members store, repair and scrub the blocks in `node/services/datasets`.
 //!
@@ -22,9 +22,6 @@ mod temporary;
 mod transfer;
 mod writer;
 
-// This comes after datasets on the page of `Client`.
-mod backup;
-
 pub use census::{Census, Evidence, FlawedDataset, incomplete_on};
 pub(crate) use dataset::give_up;
 pub use dataset::{Dataset, DatasetError, datasets_led_by};
@@ -34,6 +31,7 @@ pub use reader::DatasetReader;
 pub(crate) use sealing::publish;
 pub use sealing::{Confirmation, Confirmed};
 pub(crate) use sealing::{LatestOutput, keeping_alive};
+pub(crate) use temporary::folder_of;
 pub use temporary::{Temporary, is_temporary, remove_abandoned};
 pub use transfer::{BLOCK_LIMIT, BlockTransfer, LAGGARD_GRACE, Search, verify_on};
 pub use writer::DatasetWriter;

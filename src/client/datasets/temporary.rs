@@ -66,7 +66,7 @@ pub fn is_temporary(name: &[u8], id: DatasetId) -> bool {
 }
 
 /// The folder of a temporary dataset. `None`: the dataset is a user's.
-pub(super) fn folder_of(name: &[u8]) -> Option<&str> {
+pub(crate) fn folder_of(name: &[u8]) -> Option<&str> {
     let (folder, "input" | "output") = str::from_utf8(name).ok()?.rsplit_once('/')? else { return None };
     let (".sort" | ".run", id) = folder.strip_suffix(LEASED).unwrap_or(folder).split_once('/')? else {
         return None;
