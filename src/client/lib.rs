@@ -169,5 +169,5 @@ pub mod internal {
     pub use crate::routing::own_swarm::descent_at;
     pub use crate::routing::send_windows::{SendPermit, SendWindows};
     pub use crate::shards::{MAX_SHARD_BODY_BYTES, rules as shard_rules};
-    pub use crate::transactions::{Basis, Coordinator, Draft, Engine, LockGrant, Next, Parts};
+    pub use crate::transactions::{Basis, Coordinator, Draft, Engine, LockGrant, Next, Parts, steps};
 }

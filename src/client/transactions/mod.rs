@@ -11,6 +11,7 @@ mod grant;
 pub(super) mod key_leases;
 mod optimistic;
 mod stamps;
+pub mod steps;
 
 use std::collections::BTreeMap;
 use std::fmt;
