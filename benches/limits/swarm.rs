@@ -4,12 +4,12 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use roundtable::{Client, MAX_DEADLINE, Node, Program, TestSwarm, WorkError};
+use roundtable::{Client, MAX_DEADLINE, Node, Program, TestSwarm};
 use roundtable_client::connection::new_client;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
-use roundtable_wire::Callers;
+use roundtable_wire::{Callers, CommandCall, CommandEnd};
+use tokio_util::sync::CancellationToken;
 
 use super::Result;
 
@@ -53,10 +53,10 @@ impl Swarm {
 struct Pause;
 
 impl Launcher for Pause {
-    fn run(&self, record: Bytes, _: u64) -> Boxed<'_, std::result::Result<Bytes, WorkError>> {
+    fn execute(&self, call: CommandCall, _: CancellationToken) -> Boxed<'_, CommandEnd> {
         boxed(async {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            Ok(record)
+            Ok(call.record).into()
         })
     }
 }

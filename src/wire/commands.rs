@@ -40,16 +40,6 @@ pub struct CommandEnd {
     pub failure: Option<WorkError>,
 }
 
-impl CommandEnd {
-    /// The output, if it counts.
-    ///
-    /// # Errors
-    /// The failure.
-    pub fn into_output(self) -> Result<Bytes, WorkError> {
-        self.failure.map_or(Ok(self.output), Err)
-    }
-}
-
 impl From<Result<Bytes, WorkError>> for CommandEnd {
     fn from(result: Result<Bytes, WorkError>) -> Self {
         match result {

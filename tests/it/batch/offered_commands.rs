@@ -12,9 +12,12 @@ use roundtable_net::Role;
 use roundtable_net::Rpc;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
-use roundtable_wire::{Callers, CommandCall, Refusal, Request, Response, WorkRequest, WorkResponse};
+use roundtable_wire::{
+    Callers, CommandCall, CommandEnd, Refusal, Request, Response, WorkRequest, WorkResponse,
+};
 use rustix::process::{Pid, Signal, test_kill_process};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use crate::fixtures::datasets::put;
 use crate::fixtures::peer::knock;
@@ -180,8 +183,8 @@ async fn the_two_lines_of_the_manual_work() {
 struct Echo;
 
 impl Launcher for Echo {
-    fn run(&self, record: Bytes, _: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
-        boxed(async { Ok(record) })
+    fn execute(&self, call: CommandCall, _: CancellationToken) -> Boxed<'_, CommandEnd> {
+        boxed(async { Ok(call.record).into() })
     }
 }
 

@@ -4,15 +4,15 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::FutureExt as _;
 use roundtable::http::{Access, Listener, Server};
 use roundtable::{Format, Limits, Node, Program, ProgramError, ProgramSite as Site, Rights, WorkError};
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_node::internal::{Launcher, Offer, Offers};
-use roundtable_wire::Callers;
+use roundtable_wire::{Callers, CommandCall, CommandEnd};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use crate::fixtures::datasets::put;
 use crate::fixtures::redis::{Redis, serve};
@@ -137,9 +137,9 @@ async fn the_redis_port_and_tasks_that_keep_going_name_their_limits() {
 struct Failing;
 
 impl Launcher for Failing {
-    fn run(&self, _: Bytes, _: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
+    fn execute(&self, _: CommandCall, _: CancellationToken) -> Boxed<'_, CommandEnd> {
         let error = ProgramError::OutOfTime { limit_ms: 1 };
-        boxed(async { Err(WorkError::Program { site: Site::Start, error }) })
+        boxed(async { Err(WorkError::Program { site: Site::Start, error }).into() })
     }
 }
 

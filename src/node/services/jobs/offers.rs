@@ -8,13 +8,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::Service;
 use roundtable_client::jobs::MAX_COMMAND_TIME_MS;
 use roundtable_compute::programs::ProgramError;
-use roundtable_net::future::{Boxed, boxed, spawn_blocking};
+use roundtable_net::future::{Boxed, spawn_blocking};
 use roundtable_wire::{
     Callers, CommandCall, CommandEnd, MAX_LISTED_OFFERS, OfferedCommand, Site, WorkError, WorkResponse,
 };
@@ -30,16 +29,10 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the processes of a command.
 pub trait Launcher: Debug + Send + Sync {
-    /// Runs the command for a record, and returns its output of at most `output_bytes`. Dropping the future ends the
-    /// command and its children. [`WorkError::Program`] blames the record, and any other error this machine.
-    fn run(&self, record: Bytes, output_bytes: u64) -> Boxed<'_, Result<Bytes, WorkError>>;
-
-    /// As [`run`](Self::run), with cells and standard error. After `stop`, it lets the command clean up, and returns
-    /// within seconds.
-    fn execute(&self, call: CommandCall, stop: CancellationToken) -> Boxed<'_, CommandEnd> {
-        let running = stop.run_until_cancelled_owned(self.run(call.record, call.limits.output_bytes));
-        boxed(async { running.await.unwrap_or(Err(WorkError::Ended)).into() })
-    }
+    /// Runs the command for a record, within the call's limit of output. After `stop`, it lets the command clean up, and
+    /// returns within seconds. Dropping the future ends the command and its children. [`WorkError::Program`] blames the
+    /// record, and any other failure this machine.
+    fn execute(&self, call: CommandCall, stop: CancellationToken) -> Boxed<'_, CommandEnd>;
 
     /// A launcher for the records of one job, which may share daemons. It is dropped when that job ends.
     fn for_job(&self) -> Option<Arc<dyn Launcher>> {

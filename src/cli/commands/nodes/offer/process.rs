@@ -6,7 +6,6 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
 use super::line::CommandLine;
@@ -90,12 +89,6 @@ impl Processes {
 }
 
 impl Launcher for Processes {
-    fn run(&self, record: Bytes, output_bytes: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
-        boxed(
-            self.run_once(record, None, output_bytes, CancellationToken::new()).map(CommandEnd::into_output),
-        )
-    }
-
     fn execute(&self, call: CommandCall, stop: CancellationToken) -> Boxed<'_, CommandEnd> {
         boxed(self.run_once(call.record, call.cells, call.limits.output_bytes, stop))
     }
