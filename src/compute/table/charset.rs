@@ -1,5 +1,6 @@
 //! Chooses the code page of each input, and finds the rows of tables that are in no known encoding.
 
+use super::RowError;
 use super::rows::Row;
 use roundtable_core::text::{self, CodePage, Encoding};
 
@@ -32,13 +33,8 @@ impl Charset {
     }
 
     /// Fails if text would reach the user that is decoded by a guess.
-    pub(super) fn refuse_guess(&self) -> Result<(), String> {
-        self.guessed.map_or(Ok(()), |page| {
-            Err(format!(
-                "this is not UTF-8, so name its encoding; a likely one is `--encoding {}`",
-                page.name()
-            ))
-        })
+    pub(super) fn refuse_guess(&self) -> Result<(), RowError> {
+        self.guessed.map_or(Ok(()), |page| Err(RowError::GuessedEncoding(page)))
     }
 
     /// Checks a row of a table.

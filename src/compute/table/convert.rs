@@ -9,14 +9,14 @@ use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
-use super::{Cells, InputKind, Keying, Purpose, Reading, Tally, shown};
+use super::{Cells, InputKind, Keying, Purpose, Reading, RowError, TableError, Tally, shown};
 use crate::sort::Key;
 use roundtable_core::dataset::{Format, MAX_RECORD_BYTES};
 use roundtable_core::text::{self, Encoding, Reader, TextDecoder};
 
 type Source<'a> = Rows<Box<dyn Read + 'a>>;
 
-/// Call [`read`](Self::read) for each input, then [`finish`](Self::finish). Errors and notes are sentences for users.
+/// Call [`read`](Self::read) for each input, then [`finish`](Self::finish). Notes are sentences for users.
 #[derive(Debug, Clone)]
 pub struct Converter {
     reading: Reading,
@@ -83,7 +83,7 @@ impl Converter {
     ///
     /// # Errors
     /// As [`read`](Self::read).
-    pub fn takes_as_it_is(&mut self, format: Format, source: impl Read + Send) -> Result<bool, String> {
+    pub fn takes_as_it_is(&mut self, format: Format, source: impl Read + Send) -> Result<bool, TableError> {
         if !matches!(self.purpose, Purpose::Rows | Purpose::Lines)
             || !self.reading.is_plain()
             || format != self.format()
@@ -154,7 +154,7 @@ impl Converter {
         &mut self,
         source: impl Read + Send,
         mut emit: impl FnMut(Vec<u8>) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), TableError> {
         let (mut rows, encoding, _) = self.open(source)?;
         if rows.ahead().is_empty() {
             return Ok(());
@@ -177,10 +177,10 @@ impl Converter {
                     row.line
                 ));
             }
-            if let Err(why) = self.convert(row, &mut records) {
+            if let Err(cause) = self.convert(row, &mut records) {
                 self.note_unreadable();
                 self.note_joined();
-                return Err(format!("line {}: {why}", row.line));
+                return Err(TableError::RowInLine { line: row.line, cause });
             }
             if records.len() >= READ_BYTES / 2
                 && !emit(std::mem::replace(&mut records, Vec::with_capacity(2 * READ_BYTES)))
@@ -231,7 +231,7 @@ impl Converter {
         }
     }
 
-    fn check(&mut self, syntax: Syntax) -> Result<(), String> {
+    fn check(&mut self, syntax: Syntax) -> Result<(), TableError> {
         let Some(separator) = syntax.of_table() else { return Ok(()) };
         self.parts.iter().try_for_each(|part| part.check(separator).map(|note| self.notes.extend(note)))
     }
@@ -246,16 +246,10 @@ impl Converter {
     ///
     /// # Errors
     /// If no row had one of the fields.
-    pub fn finish(self, are_rows: bool, format: Format) -> Result<Restorer, String> {
+    pub fn finish(self, are_rows: bool, format: Format) -> Result<Restorer, TableError> {
         let missing = self.parts.iter().find(|part| !part.is_seen && self.rows > 0);
         if let (Some(Part { key: Key::Fields { first, .. }, .. }), Some(form)) = (missing, &self.form) {
-            let between = match form.syntax.separator() {
-                Some(byte) => {
-                    format!("{} (-t names another separator)", shown(&[byte]))
-                }
-                None => "spaces and tabs (`--as csv` reads a table)".to_owned(),
-            };
-            return Err(format!("no record has a field {first}: fields are separated by {between}"));
+            return Err(TableError::NoField { number: *first, separator: form.syntax.separator() });
         }
         let form = self.form.clone().filter(|_| are_rows).unwrap_or_default();
         // Nodes write the format themselves, unless it could cut a row in two.
@@ -269,7 +263,7 @@ impl Converter {
     fn open<'a>(
         &mut self,
         source: impl Read + Send + 'a,
-    ) -> Result<(Source<'a>, Encoding, Option<usize>), String> {
+    ) -> Result<(Source<'a>, Encoding, Option<usize>), TableError> {
         let opened = if self.reading.kind == InputKind::Records {
             Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, Some(0)))
         } else {
@@ -289,7 +283,7 @@ impl Converter {
                 }
             })
         };
-        opened.map_err(|error| error.to_string())
+        Ok(opened?)
     }
 
     /// The columns that the user has named.
@@ -304,7 +298,7 @@ impl Converter {
     }
 
     /// Finds the form of an input, and reads what stands above its first row.
-    fn begin(&mut self, rows: &mut Source<'_>, encoding: Encoding) -> Result<Cut, String> {
+    fn begin(&mut self, rows: &mut Source<'_>, encoding: Encoding) -> Result<Cut, TableError> {
         let declared = layout::declared(rows.ahead()).filter(|_| self.reading.kind.is_table());
         self.note_encoding(rows, encoding);
         let mut syntax = self.syntax(rows, declared)?;
@@ -339,11 +333,9 @@ impl Converter {
             let same =
                 |(one, other): (&Vec<u8>, &Vec<u8>)| layout::is_called(one, &String::from_utf8_lossy(other));
             if form.syntax.separator() != syntax.separator() {
-                return Err(
-                    "its separator is not that of the input before it; -t names one for all".to_owned()
-                );
+                return Err(TableError::OtherSeparator);
             } else if names.len() != self.names.len() || !names.iter().zip(&self.names).all(same) {
-                return Err("its header is not that of the input before it".to_owned());
+                return Err(TableError::OtherHeader);
             } else if form.encoding != encoding && form.encoding != Encoding::Marked {
                 let fits = was_ascii
                     && form.encoding == Encoding::Plain
@@ -352,7 +344,7 @@ impl Converter {
             }
             // Otherwise the rows get their bytes back.
             if !matches!(form.encoding, Encoding::CodePage(_)) && self.charset.refuse_guess().is_err() {
-                return Err("its encoding is not that of an input before it, so save all as UTF-8".to_owned());
+                return Err(TableError::OtherEncoding);
             }
         } else {
             self.parts = self.parts(&names, is_table, width).inspect_err(|_| self.note_unreadable())?;
@@ -407,7 +399,7 @@ impl Converter {
         }
     }
 
-    fn syntax(&mut self, rows: &Source<'_>, declared: Option<u8>) -> Result<Syntax, String> {
+    fn syntax(&mut self, rows: &Source<'_>, declared: Option<u8>) -> Result<Syntax, TableError> {
         Ok(match (self.reading.kind, self.reading.separator.or(declared)) {
             (InputKind::Records, _) => Syntax::Records,
             (InputKind::Csv | InputKind::Tsv, Some(separator)) => Syntax::Table(separator),
@@ -435,13 +427,15 @@ impl Converter {
         })
     }
 
-    fn separator(&mut self, rows: &Source<'_>) -> Result<Option<u8>, String> {
+    fn separator(&mut self, rows: &Source<'_>) -> Result<Option<u8>, TableError> {
         layout::separator(rows, self.reading.decimal).or_else(|other| {
-            let doubt = format!("both `{}` and `,` could separate the cells", char::from(other));
+            let other = char::from(other);
             if !self.reading.prefers_commas {
-                return Err(format!("{doubt}: name the separator with -t"));
+                return Err(TableError::AmbiguousSeparator(other));
             }
-            self.notes.push(format!("{doubt}: it is read with commas, and -t names another separator"));
+            self.notes.push(format!(
+                "both `{other}` and `,` could separate the cells: it is read with commas, and -t names another separator"
+            ));
             Ok(Some(b','))
         })
     }
@@ -460,7 +454,7 @@ impl Converter {
     }
 
     /// The number of rows up to and with the header, and that of columns.
-    fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), String> {
+    fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), TableError> {
         let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
         let mut has_header = self.reading.has_header;
         let width = layout::width(&sample);
@@ -476,9 +470,7 @@ impl Converter {
             // The row is surely a header if it would be an error as data.
             has_header = self.parts(&[], true, width)?.iter().any(|part| part.refuses(row));
             if !has_header {
-                return Err(format!(
-                    "line {line} looks like a header, so give --header, or --no-header if it is data"
-                ));
+                return Err(TableError::AmbiguousHeader { line });
             }
             self.notes.push(format!("line {line} looks like a header, and is read as one: give --header"));
         } else if has_header && !is_named {
@@ -495,7 +487,7 @@ impl Converter {
         Ok((if has_header { at + 1 } else { 0 }, width))
     }
 
-    fn parts(&self, names: &[Vec<u8>], is_table: bool, width: usize) -> Result<Vec<Part>, String> {
+    fn parts(&self, names: &[Vec<u8>], is_table: bool, width: usize) -> Result<Vec<Part>, TableError> {
         let mut all = self.by.clone();
         if self.purpose == Purpose::Rank && all.is_empty() {
             let last =
@@ -513,7 +505,7 @@ impl Converter {
     }
 
     /// Appends the record of a row.
-    pub(super) fn convert(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn convert(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<(), RowError> {
         if row.is_empty() {
             return Ok(());
         }
@@ -552,13 +544,13 @@ impl Converter {
             out.push(b'\n');
         }
         if out.len() - start > MAX_RECORD_BYTES {
-            return Err(format!("a record, with its key, is longer than {MAX_RECORD_BYTES} bytes"));
+            return Err(RowError::TooLong);
         }
         Ok(())
     }
 
     /// Appends the content of a row's record; `false`: it gets none.
-    pub(super) fn write(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<bool, String> {
+    pub(super) fn write(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<bool, RowError> {
         let mut is_kept = true;
         match self.purpose {
             Purpose::Rows | Purpose::Lines => {

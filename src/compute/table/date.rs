@@ -9,7 +9,7 @@ use std::str::FromStr;
 use chrono::{FixedOffset, NaiveDate, NaiveTime};
 use serde::{Deserialize, Serialize};
 
-use super::shown;
+use super::{DateError, ParseDateOrderError, RowError, shown};
 use roundtable_core::text::narrow;
 
 /// Most bytes of a date with its time.
@@ -52,13 +52,13 @@ pub enum DateOrder {
 }
 
 impl FromStr for DateOrder {
-    type Err = &'static str;
+    type Err = ParseDateOrderError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let found = [Self::Dmy, Self::Mdy, Self::Ymd]
             .into_iter()
             .find(|order| order.to_string() == text.to_lowercase());
-        found.ok_or("write dmy, mdy or ymd")
+        found.ok_or(ParseDateOrderError)
     }
 }
 
@@ -98,9 +98,9 @@ impl DateNotation {
     ///
     /// # Errors
     /// If the cell is no date, can be read in two ways, or is written in another way than those before it.
-    pub(super) fn read(&mut self, cell: &[u8]) -> Result<[u8; 12], String> {
-        let wrong = |why: &str| format!("{} {why}", shown(cell));
-        let written = DateParts::of(cell).ok_or_else(|| wrong("is not a date or a time"))?;
+    pub(super) fn read(&mut self, cell: &[u8]) -> Result<[u8; 12], RowError> {
+        let wrong = |cause| RowError::Date { cell: shown(cell), cause };
+        let written = DateParts::of(cell).ok_or_else(|| wrong(DateError::Malformed))?;
         let date = match (written.fixed_order(), self.order) {
             (Some(DateOrder::Dmy), Some(DateOrder::Ymd)) if written.has_short_year() => {
                 written.date(DateOrder::Ymd)
@@ -108,11 +108,7 @@ impl DateNotation {
             (Some(order), _) | (_, Some(order)) => written.date(order),
             (None, None) => match (written.date(DateOrder::Dmy), written.date(DateOrder::Mdy)) {
                 (Some(one), Some(other)) if one == other => Some(one),
-                (Some(_), Some(_)) => {
-                    return Err(wrong(
-                        "is a date with the day or the month first: give `--date-order dmy` or `--date-order mdy`",
-                    ));
-                }
+                (Some(_), Some(_)) => return Err(wrong(DateError::AmbiguousOrder)),
                 (None, None) => None,
                 (day_first, month_first) => {
                     self.order = Some(if day_first.is_some() { DateOrder::Dmy } else { DateOrder::Mdy });
@@ -121,14 +117,12 @@ impl DateNotation {
             },
         };
         let date = date.ok_or_else(|| match self.order.filter(|_| written.fixed_order().is_none()) {
-            Some(order) => wrong(&format!(
-                "is not a date in the order {order} of its column (--date-order names another)"
-            )),
-            None => wrong("is not a date of the calendar"),
+            Some(order) => wrong(DateError::OtherOrder(order)),
+            None => wrong(DateError::NotInCalendar),
         })?;
         let has_zone = written.zone.is_some();
         if written.time.is_some() && *self.has_zones.get_or_insert(has_zone) != has_zone {
-            return Err(wrong("cannot be compared with the times above it: only some have a time zone"));
+            return Err(wrong(DateError::MixedZones));
         }
         self.has_short_years |= written.has_short_year();
         self.lacks_years |= written.lacks_year;

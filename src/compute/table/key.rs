@@ -8,9 +8,9 @@ use memchr::{memchr, memchr_iter, memchr2, memrchr};
 use serde::{Deserialize, Serialize};
 
 use super::date::{self, DateNotation};
-use super::number::{self, ADVICE, Notation, Number};
+use super::number::{self, Notation, Number};
 use super::rows::Row;
-use super::{layout, shown};
+use super::{RowError, TableError, layout, shown};
 use crate::sort::{Key, KeyError};
 use roundtable_core::codec::at_most;
 
@@ -113,7 +113,7 @@ pub(super) struct Part {
 impl Part {
     /// # Errors
     /// If the header has no such column.
-    pub(super) fn new(by: &By, names: &[Vec<u8>], decimal: Option<u8>) -> Result<Self, String> {
+    pub(super) fn new(by: &By, names: &[Vec<u8>], decimal: Option<u8>) -> Result<Self, TableError> {
         let named = layout::column(names, &by.text).map(|at| {
             let number = u32::try_from(at + 1).unwrap_or(u32::MAX);
             Key::Fields { first: number, last: number }
@@ -167,8 +167,8 @@ impl Part {
     pub(super) fn cells(
         &mut self,
         row: Row<'_>,
-        mut each: impl FnMut(&mut Self, usize, &[u8]) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut each: impl FnMut(&mut Self, usize, &[u8]) -> Result<(), RowError>,
+    ) -> Result<(), RowError> {
         match self.key {
             Key::Whole => each(self, 0, row.bytes),
             Key::Bytes { first, last } => {
@@ -193,7 +193,7 @@ impl Part {
     }
 
     /// Learns how dates, and the numbers of a table, are written from a row that will be read later.
-    pub(super) fn look_at(&mut self, row: Row<'_>) -> Result<(), String> {
+    pub(super) fn look_at(&mut self, row: Row<'_>) -> Result<(), RowError> {
         self.cells(row, |part, at, cell| {
             match &mut part.compare {
                 Compare::Dates(notation) | Compare::JoinedDates(notation) => notation.look_at(cell),
@@ -222,7 +222,7 @@ impl Part {
         row: Row<'_>,
         (at, cell): (usize, &[u8]),
         advice: fn(&[u8]) -> &'static str,
-    ) -> Result<Result<&Number, u8>, String> {
+    ) -> Result<Result<&Number, u8>, RowError> {
         let is_general = self.compare == Compare::General;
         if !row.syntax.is_table() {
             return Ok(self.number.read_prefix(cell, is_general).map_or(Ok(&self.number), Err));
@@ -235,7 +235,7 @@ impl Part {
             return Ok(Ok(&self.number));
         }
         if !is_general {
-            return Err(format!("{} is not a number{}", shown(cell), advice(cell)));
+            return Err(RowError::NotNumber { cell: shown(cell), advice: advice(cell) });
         }
         if let Some(infinity) = number::infinity(cell) {
             return Ok(Err(infinity));
@@ -272,12 +272,12 @@ impl Part {
     /// Checks that the order doesn't depend on a guess. Between commas, a decimal point is likely, and gets a note.
     ///
     /// # Errors
-    /// A sentence that names the cell.
-    pub(super) fn check(&self, separator: u8) -> Result<Option<String>, String> {
+    /// If it does.
+    pub(super) fn check(&self, separator: u8) -> Result<Option<String>, TableError> {
         let mut note = None;
         for (mark, cell) in self.notations.iter().filter_map(Notation::doubt) {
             if (mark, separator) != (b'.', b',') {
-                return Err(format!("{cell} may have a decimal mark or a thousands separator: {ADVICE}"));
+                return Err(TableError::AmbiguousMark { cell: cell.to_owned() });
             }
             note.get_or_insert_with(|| {
                 format!(
@@ -289,7 +289,7 @@ impl Part {
     }
 
     /// Appends this part of a row's key.
-    pub(super) fn write(&mut self, row: Row<'_>, key: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn write(&mut self, row: Row<'_>, key: &mut Vec<u8>) -> Result<(), RowError> {
         let start = key.len();
         let is_table = row.syntax.is_table();
         self.cells(row, |part, at, cell| {

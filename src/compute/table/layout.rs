@@ -7,7 +7,7 @@ use std::ops::Range;
 use memchr::{memchr, memchr_iter};
 
 use super::rows::{Cut, LineEnd, Row, Rows, Syntax};
-use super::{date, number, shown};
+use super::{TableError, date, number, shown};
 
 /// Rows that are looked at.
 pub(super) const SAMPLED_ROWS: usize = 200;
@@ -308,8 +308,8 @@ pub(super) fn is_called(cell: &[u8], name: &str) -> bool {
 /// The column with this name, counted from 0. Capitals count only between names that differ in nothing else.
 ///
 /// # Errors
-/// A sentence with the names that there are.
-pub(super) fn column(names: &[Vec<u8>], name: &str) -> Result<usize, String> {
+/// If no column has the name, or several have it.
+pub(super) fn column(names: &[Vec<u8>], name: &str) -> Result<usize, TableError> {
     let mut found: Vec<usize> = (0..names.len()).filter(|at| is_called(&names[*at], name)).collect();
     if found.iter().any(|at| names[*at] == name.as_bytes()) {
         found.retain(|at| names[*at] == name.as_bytes());
@@ -317,12 +317,10 @@ pub(super) fn column(names: &[Vec<u8>], name: &str) -> Result<usize, String> {
     let name = shown(name.as_bytes());
     match found[..] {
         [at] => Ok(at),
-        [one, other, ..] => {
-            Err(format!("the columns {} and {} are both called {name}: give a number", one + 1, other + 1))
-        }
+        [one, other, ..] => Err(TableError::AmbiguousColumn { name, one: one + 1, other: other + 1 }),
         [] => {
-            let names: Vec<String> = names.iter().take(30).map(|name| shown(name)).collect();
-            Err(format!("no column is called {name}: the header has {}", names.join(", ")))
+            let header = names.iter().take(30).map(|name| shown(name)).collect();
+            Err(TableError::NoColumn { name, header })
         }
     }
 }

@@ -15,6 +15,7 @@ mod cells;
 mod charset;
 mod convert;
 mod date;
+mod error;
 mod key;
 mod keying;
 mod layout;
@@ -29,6 +30,7 @@ use std::str::FromStr;
 pub use cells::Cells;
 pub use convert::Converter;
 pub use date::{DateNotation, DateOrder};
+pub use error::{DateError, ParseDateOrderError, ParseKindError, RowError, SyntaxError, TableError};
 pub use key::{By, Compare};
 pub use keying::{Keying, Tally};
 pub use restore::Restorer;
@@ -82,15 +84,15 @@ impl InputKind {
 }
 
 impl FromStr for InputKind {
-    type Err = String;
+    type Err = ParseKindError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseKindError> {
         match text.to_ascii_lowercase().as_str() {
             "lines" => Ok(Self::Lines),
             "records" => Ok(Self::Records),
             "csv" => Ok(Self::Csv),
             "tsv" => Ok(Self::Tsv),
-            _ => Err("write lines, records, csv or tsv".to_owned()),
+            _ => Err(ParseKindError),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use super::amount::{Amount, currency_name};
-use super::shown;
+use super::amount::Amount;
+use super::{RowError, shown};
 use roundtable_core::text::narrow;
 
 // The first byte of a key, in the order of `sort -g`.
@@ -159,8 +159,6 @@ pub(super) struct Notation {
     currency: Option<char>,
 }
 
-pub(super) const ADVICE: &str = "give `--decimal .` or `--decimal ,`";
-
 impl Notation {
     pub(super) fn new(mark: Option<u8>) -> Self {
         Self { mark, ..Self::default() }
@@ -183,7 +181,7 @@ impl Notation {
     ///
     /// # Errors
     /// If it is written in another way than those before it.
-    pub(super) fn read(&mut self, cell: &[u8], line: u64, number: &mut Number) -> Result<bool, String> {
+    pub(super) fn read(&mut self, cell: &[u8], line: u64, number: &mut Number) -> Result<bool, RowError> {
         // Most cells have only digits, and the mark that is known.
         let (is_negative, unsigned) = signed(cell);
         if let (whole @ [_, ..], [mark, fraction @ ..]) = digits(unsigned)
@@ -213,17 +211,10 @@ impl Notation {
                 let is_point = comma.is_none() || point.is_some_and(|(_, fraction)| !fraction.is_empty());
                 let (used, read) = if is_point { (b'.', point) } else { (b',', comma) };
                 if let Some(mark) = mark {
-                    let cell = shown(cell);
-                    let mark = char::from(mark);
-                    return Err(format!(
-                        "{cell} is not a number with the decimal mark `{mark}` of its column"
-                    ));
+                    return Err(RowError::OtherMark { cell: shown(cell), mark: char::from(mark) });
                 }
                 if let Some((_, other)) = self.guess.as_ref().filter(|(guess, _)| *guess != used) {
-                    return Err(format!(
-                        "{} leaves the decimal mark of {other} in doubt: {ADVICE}",
-                        shown(cell)
-                    ));
+                    return Err(RowError::ConflictingMarks { cell: shown(cell), earlier: other.clone() });
                 }
                 if point.is_some() && comma.is_some() {
                     self.guess.get_or_insert_with(|| (used, format!("{} in line {line}", shown(cell))));
@@ -236,9 +227,7 @@ impl Notation {
         if let Some(currency) = amount.currency
             && let Some(other) = self.currency.replace(currency).filter(|other| *other != currency)
         {
-            let cell = shown(cell);
-            let other = currency_name(other);
-            return Err(format!("{cell} cannot be compared with the amounts in {other} above it"));
+            return Err(RowError::OtherCurrency { cell: shown(cell), earlier: other });
         }
         let exponent = amount.exponent.unwrap_or_default() - if amount.is_percent { 2 } else { 0 };
         number.set(amount.is_negative, whole, fraction, exponent);

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use memchr::{memchr, memchr_iter, memchr3, memrchr, memrchr2};
 use serde::{Deserialize, Serialize};
 
+use super::{SyntaxError, TableError};
 use crate::sort::first_cell;
 use roundtable_core::dataset::MAX_RECORD_BYTES;
 
@@ -163,12 +164,13 @@ impl<R: Read> Rows<R> {
     /// The next row.
     ///
     /// # Errors
-    /// A sentence that names the line.
-    pub(super) fn next(&mut self, cut: Cut) -> Result<Option<Row<'_>>, String> {
+    /// If the input cannot be read, or the row has no end.
+    pub(super) fn next(&mut self, cut: Cut) -> Result<Option<Row<'_>>, TableError> {
         let line = self.line;
         loop {
-            let found =
-                cut.first(self.ahead(), self.has_ended).map_err(|why| format!("line {line}: {why}"))?;
+            let found = cut
+                .first(self.ahead(), self.has_ended)
+                .map_err(|cause| TableError::Syntax { line, cause })?;
             if let Some(found) = found {
                 let start = self.at;
                 self.at = start + found.bytes;
@@ -183,21 +185,20 @@ impl<R: Read> Rows<R> {
                 return Ok(None);
             }
             if self.ahead().len() > MAX_RECORD_BYTES {
-                let or =
-                    if matches!(cut.syntax, Syntax::Table(_)) { ", or a quote is not closed" } else { "" };
-                return Err(format!("line {line}: a record is longer than {MAX_RECORD_BYTES} bytes{or}"));
+                let has_quotes = matches!(cut.syntax, Syntax::Table(_));
+                return Err(TableError::TooLong { line, has_quotes });
             }
-            self.fill().map_err(|error| error.to_string())?;
+            self.fill()?;
         }
     }
 
     /// As [`next`](Self::next), but a line of a table with tabs whose quote is not closed is a row of [`Syntax::Tabs`].
-    pub(super) fn next_or_line(&mut self, cut: Cut) -> Result<Option<Row<'_>>, String> {
+    pub(super) fn next_or_line(&mut self, cut: Cut) -> Result<Option<Row<'_>>, TableError> {
         while cut.syntax == Syntax::Table(b'\t') {
             match cut.first(self.ahead(), self.has_ended) {
                 Ok(found) if found.is_some() || self.has_ended => break,
                 Ok(_) if self.ahead().len() <= MAX_RECORD_BYTES => {
-                    self.fill().map_err(|error| error.to_string())?;
+                    self.fill()?;
                 }
                 _ => return self.next(Cut { syntax: Syntax::Tabs, ..cut }),
             }
@@ -232,14 +233,14 @@ impl Cut {
     }
 
     /// `None`: the bytes hold no whole row.
-    fn first(self, bytes: &[u8], is_all: bool) -> Result<Option<Found>, &'static str> {
+    fn first(self, bytes: &[u8], is_all: bool) -> Result<Option<Found>, SyntaxError> {
         let or_end = if self.end == LineEnd::Cr { b'\r' } else { b'\n' };
         let (end, lines) = match self.syntax {
             _ if bytes.is_empty() => return Ok(None),
             Syntax::Records => {
                 let length = bytes.first_chunk().map(|length| u32::from_le_bytes(*length) as usize);
                 return match length.map(|length| length.saturating_add(4)).filter(|end| *end <= bytes.len()) {
-                    None if is_all => Err("the data ends in the middle of a record"),
+                    None if is_all => Err(SyntaxError::Truncated),
                     end => Ok(end.map(|end| Found { content: 4..end, bytes: end, lines: 1 })),
                 };
             }
@@ -265,7 +266,7 @@ fn table_row(
     separator: u8,
     or_end: u8,
     is_all: bool,
-) -> Result<(Option<usize>, u64), &'static str> {
+) -> Result<(Option<usize>, u64), SyntaxError> {
     let mut from = 0;
     let mut lines = 1;
     // The line in which the open quote is.
@@ -278,18 +279,15 @@ fn table_row(
             (b'"', Some(_), Some(b'"')) => from += 1,
             // Two quotes that were meant as text would make one cell of all rows between them.
             (b'"', Some(line), Some(next)) if line < lines && ![separator, b'\r', b'\n'].contains(next) => {
-                return Err(UNCLOSED);
+                return Err(SyntaxError::UnclosedQuote);
             }
             (b'"', Some(_), _) => opened = None,
             (_, None, _) => return Ok((Some(at), lines)),
             _ => lines += 1,
         }
     }
-    if is_all && opened.is_some() { Err(UNCLOSED) } else { Ok((None, lines)) }
+    if is_all && opened.is_some() { Err(SyntaxError::UnclosedQuote) } else { Ok((None, lines)) }
 }
-
-const UNCLOSED: &str =
-    "a quote at the beginning of a cell is not closed; if quotes are text, give `--as lines` and -t";
 
 impl<'a> Row<'a> {
     /// The cells or fields, without their quotes.

@@ -42,17 +42,19 @@ fn run_on_bytes(
     let mut converter = Converter::new(reading, purpose, by);
     let mut converted = Vec::new();
     for input in inputs {
-        converter.read(*input, |piece| {
-            converted.extend(piece);
-            true
-        })?;
+        converter
+            .read(*input, |piece| {
+                converted.extend(piece);
+                true
+            })
+            .map_err(|error| error.to_string())?;
     }
     let (format, notes) = (converter.format(), converter.notes().join("\n"));
     let mut records: Vec<&[u8]> = format.records(&converted).collect();
     if let Purpose::Sort { reverse, .. } = purpose {
         records.sort_by(|one, other| Order { reverse, ..Order::default() }.keys(one, other));
     }
-    let mut restorer = converter.finish(true, Format::Lines)?;
+    let mut restorer = converter.finish(true, Format::Lines).map_err(|error| error.to_string())?;
     let mut block = Vec::new();
     for record in records {
         format.append(&mut block, record);
@@ -104,7 +106,7 @@ fn random_text(rng: &mut StdRng, pieces: &[&str], most: usize) -> String {
 }
 
 /// The line and the cells of each row.
-fn read(text: &[u8], separator: u8, end: LineEnd) -> Result<Vec<(u64, Cells)>, String> {
+fn read(text: &[u8], separator: u8, end: LineEnd) -> Result<Vec<(u64, Cells)>, TableError> {
     let (mut rows, mut found) = (Rows::new(Trickle(text, 70_001)).unwrap(), Vec::new());
     while let Some(row) = rows.next(Cut { syntax: Syntax::Table(separator), end })? {
         if !row.bytes.is_empty() {
@@ -132,7 +134,10 @@ fn any_text_has_the_cells_that_the_csv_crate_finds_or_an_open_quote() {
                 assert_eq!(cells, read_by_the_csv_crate(text.as_bytes(), b';'), "seed {seed}: {text:?}");
                 compared += 1;
             }
-            Err(error) => assert!(error.contains("not closed") && text.contains('"'), "seed {seed}: {error}"),
+            Err(error) => assert!(
+                error.to_string().contains("not closed") && text.contains('"'),
+                "seed {seed}: {error}"
+            ),
         }
     }
     assert!(2 * compared >= seeds(2000).count() - 1);
@@ -504,7 +509,7 @@ fn no_result_has_text_that_was_decoded_by_a_guess() {
     let table = &b"city,n\nZ\xfcrich,1\n"[..];
     let cells_of = |column: &str| {
         let converter = Converter::new(HEADED, Purpose::Cell, vec![column.parse().unwrap()]);
-        converter.needing_characters(true).read(table, |_| true)
+        converter.needing_characters(true).read(table, |_| true).map_err(|error| error.to_string())
     };
     assert!(cells_of("city").unwrap_err().ends_with("`--encoding windows-1252`"));
     assert_eq!(cells_of("n"), Ok(()));

@@ -19,7 +19,7 @@ use crate::output::progress::copying;
 use crate::output::render::quote;
 use roundtable_client::DatasetError;
 use roundtable_client::jobs::Rows;
-use roundtable_compute::table::{Converter, Restorer};
+use roundtable_compute::table::{Converter, Restorer, TableError};
 use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 use roundtable_net::future::{boxed, spawn_blocking};
@@ -122,7 +122,7 @@ fn reading<T>(
     client: &Client,
     input: &Input,
     converter: &mut Converter,
-    read: impl FnOnce(&mut Converter, Box<dyn Read + Send>) -> Result<T, String>,
+    read: impl FnOnce(&mut Converter, Box<dyn Read + Send>) -> Result<T, TableError>,
 ) -> Result<T, Failure> {
     let name = input.location.shown();
     let failure = |why: String| Failure::other(format!("{name}: {why}: no output was written"));
@@ -139,7 +139,7 @@ fn reading<T>(
     for text in converter.notes() {
         quote(&format!("{name}: {text}"));
     }
-    result.map_err(|why| failed.get().cloned().map_or_else(|| failure(why), Failure::from))
+    result.map_err(|why| failed.get().cloned().map_or_else(|| failure(why.to_string()), Failure::from))
 }
 
 /// A dataset, for a thread that may block.

@@ -128,7 +128,7 @@ impl InputForm<'_> {
 
     fn encode(self, failed: &[FailedRecord], is_packed: bool) -> Result<Vec<u8>, Failure> {
         let restorer = self.converter.map(|converter| converter.finish(true, self.format));
-        let mut restorer = restorer.transpose().map_err(Failure::other)?;
+        let mut restorer = restorer.transpose().map_err(|error| Failure::other(error.to_string()))?;
         let (mut text, encoding) =
             restorer.as_ref().map_or_default(|restorer| (restorer.top(), restorer.encoding()));
         for FailedRecord { record, .. } in failed {
