@@ -11,9 +11,9 @@ pub(super) mod state;
 pub(super) mod syncing_writer;
 pub(super) mod user_file;
 
-use roundtable_wire::NodeName;
+use roundtable_wire::{NodeName, NodeNameError};
 
-pub(crate) fn parse_name(text: &str) -> Result<String, String> {
+pub(crate) fn parse_name(text: &str) -> Result<String, NodeNameError> {
     NodeName::try_from(text.to_owned()).map(String::from)
 }
 

@@ -20,12 +20,13 @@ use super::blocks::{awaited_by, count_of};
 use super::health_report::refuses_writes;
 use super::lag::Marks;
 use super::may_stop::{blocks_text, statuses};
-use super::rivals::{diagnose, objection};
+use super::rivals::{diagnose, prevailing};
 use super::scope::is_small;
 use super::votes::SwarmVotes;
 use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use crate::report::plural::some_of;
+use crate::report::rivals::cause;
 use crate::report::view::{missing_text, name};
 use crate::report::{names, units};
 use roundtable_core::id::{NodeId, PartitionId};
@@ -35,7 +36,7 @@ use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_ring::DEFAULT_REPLICAS;
 use roundtable_wire::{
     Describe, GetStartPhase, Listed as _, MemberView, NodeStatus, NoteReady, PartitionStatus, StartPhase,
-    Status, SwarmState, SwarmView,
+    Status, SwarmConflict, SwarmState, SwarmView,
 };
 
 /// How long a probe waits for an election, and the pause between its looks.
@@ -80,6 +81,23 @@ pub enum Unready {
     Silent(#[from] Error),
 }
 
+/// Why a member should get no requests.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    #[error(transparent)]
+    NoStatus(#[from] Error),
+    #[error("{}", cause(.0))]
+    Conflict(Box<SwarmConflict>),
+    #[error("the node is leaving the swarm")]
+    Leaving,
+    #[error("the node is joining a swarm")]
+    Joining,
+    #[error("the node is looking for other nodes")]
+    Searching,
+    #[error(transparent)]
+    Unready(#[from] Unready),
+}
+
 /// The status of a node. If its replicas reach enough voters and only lack leaders, waits briefly for those: the failure
 /// of another node must not fail a probe.
 pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<NodeStatus, Error> {
@@ -99,20 +117,18 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
 }
 
 /// The answer to `/readyz`: whether a member should get requests; both with the reason.
-pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String, String> {
-    let status = status_after_elections(client, node).await.map_err(|error| error.to_string())?;
-    if let Some(why) = objection(&diagnose(client, node).await) {
-        return Err(why);
+pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String, ProbeError> {
+    let status = status_after_elections(client, node).await?;
+    if let Some(conflict) = prevailing(&diagnose(client, node).await) {
+        return Err(ProbeError::Conflict(Box::new(conflict.clone())));
     }
     match status.state {
-        _ if status.leaving => return Err("the node is leaving the swarm".to_owned()),
+        _ if status.leaving => return Err(ProbeError::Leaving),
         SwarmState::Created { .. } => {}
-        SwarmState::Searching { joining: true } => return Err("the node is joining a swarm".to_owned()),
-        SwarmState::Searching { .. } | SwarmState::Client => {
-            return Err("the node is looking for other nodes".to_owned());
-        }
+        SwarmState::Searching { joining: true } => return Err(ProbeError::Joining),
+        SwarmState::Searching { .. } | SwarmState::Client => return Err(ProbeError::Searching),
     }
-    readiness(client, &status).await.map_err(|why| why.to_string())?;
+    readiness(client, &status).await?;
     Ok(format!("the node serves {}", units::partitions(status.replicas.len())))
 }
 

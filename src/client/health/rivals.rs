@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::handle::Client;
 use crate::report::rivals::cause;
 use roundtable_core::id::NodeId;
-use roundtable_wire::{Diagnose, Diagnosis};
+use roundtable_wire::{Diagnose, Diagnosis, SwarmConflict};
 
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -17,5 +17,10 @@ pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
 
 /// Why clients should not use this node, if so.
 pub fn objection(diagnosis: &Diagnosis) -> Option<String> {
-    diagnosis.rivals.iter().find(|rival| rival.prevails).map(cause)
+    prevailing(diagnosis).map(cause)
+}
+
+/// The first conflict in which the other side prevails.
+pub(super) fn prevailing(diagnosis: &Diagnosis) -> Option<&SwarmConflict> {
+    diagnosis.rivals.iter().find(|rival| rival.prevails)
 }

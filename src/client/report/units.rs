@@ -19,15 +19,24 @@ const TIME_UNITS: [(&[&str], f64); 10] = [
     (&["y", "yr", "yrs", "year", "years"], 31_557_600.0),
 ];
 
+/// Why a text is not accepted as a duration or a size.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AmountError {
+    #[error("`{}` is not a duration: use for example 250ms, 5s, 2m, 1h30m or 7d", .0.escape_debug())]
+    NotDuration(String),
+    #[error("must be longer than zero")]
+    ZeroDuration,
+    #[error("`{}` is not a size: use for example 512MiB, 20GiB or 1TB", .0.escape_debug())]
+    NotSize(String),
+}
+
 /// Parses `250ms`, `5s`, `30min`, `1.5h`, `7 days` and sums such as `1h30m`; a number alone is seconds. A number may be
 /// written as any program prints a float, and the result is rounded to nanoseconds.
 ///
 /// # Errors
-/// A sentence with examples.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    sum_of_amounts(&plain(text)).ok_or_else(|| {
-        format!("`{}` is not a duration: use for example 250ms, 5s, 2m, 1h30m or 7d", text.escape_debug())
-    })
+/// If the text is not a duration.
+pub fn parse_duration(text: &str) -> Result<Duration, AmountError> {
+    sum_of_amounts(&plain(text)).ok_or_else(|| AmountError::NotDuration(text.to_owned()))
 }
 
 fn sum_of_amounts(text: &str) -> Option<Duration> {
@@ -67,10 +76,10 @@ fn plain(text: &str) -> String {
 /// Parses a duration that must not be zero.
 ///
 /// # Errors
-/// A sentence that names the mistake.
-pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
+/// If the text is not a duration, or is zero.
+pub fn parse_positive_duration(text: &str) -> Result<Duration, AmountError> {
     match parse_duration(text)? {
-        Duration::ZERO => Err("must be longer than zero".to_owned()),
+        Duration::ZERO => Err(AmountError::ZeroDuration),
         duration => Ok(duration),
     }
 }
@@ -79,8 +88,8 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
 /// a number alone is bytes.
 ///
 /// # Errors
-/// A sentence with examples.
-pub fn parse_bytes(text: &str) -> Result<u64, String> {
+/// If the text is not a size.
+pub fn parse_bytes(text: &str) -> Result<u64, AmountError> {
     let size = || {
         let text = plain(text).to_ascii_lowercase();
         let unit = text.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
@@ -98,9 +107,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         let divisor = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
         u64::try_from(digits.checked_mul(scaled.or(is_bytes.then_some(1))?)? / divisor).ok()
     };
-    size().ok_or_else(|| {
-        format!("`{}` is not a size: use for example 512MiB, 20GiB or 1TB", text.escape_debug())
-    })
+    size().ok_or_else(|| AmountError::NotSize(text.to_owned()))
 }
 
 /// Formats a duration with at most three significant digits: `830us`, `12.4ms`, `5s`, `2m 5s`, `3h 20m`.
@@ -263,7 +270,7 @@ mod tests {
     #[test]
     fn an_invalid_duration_is_refused_with_an_example() {
         for text in ["", "s", "1M", "1h30", "1 5s", "1,5h", "-1s", "1.2.3s", "99999999999999999999999d"] {
-            let error = parse_duration(text).expect_err(text);
+            let error = parse_duration(text).expect_err(text).to_string();
             assert!(error.contains("250ms"), "{error}");
         }
         for text in ["inf", "NaN", "1e999", "1e", "1h-30m", "5-10s", "5s,"] {
@@ -289,7 +296,7 @@ mod tests {
             assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
         }
         for text in ["", "GiB", "1.5", "1,5GiB", "1.2.3g", "1g 2m", "-1", "3 pounds", "99999999TiB"] {
-            assert!(parse_bytes(text).expect_err(text).contains("20GiB"));
+            assert!(parse_bytes(text).expect_err(text).to_string().contains("20GiB"));
         }
     }
 

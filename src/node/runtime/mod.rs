@@ -45,6 +45,7 @@ use access::AccessTasks;
 use blocks::BlockTenancy;
 use forwards::Forwarder;
 use lineage::LineageState;
+use roundtable_core::data_dir::DataError;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::multiaddr::ip_in;
@@ -234,8 +235,8 @@ impl Runtime {
             self.protocol.save_commits(self.clock.now());
             self.carry_out()
         });
-        if let Err(reason) = served {
-            self.event(NodeEvent::StorageFailed { reason });
+        if let Err(failure) = served {
+            self.event(NodeEvent::StorageFailed { reason: failure.to_string() });
             // End like a crash: no node must rely on what this one has stored.
             self.net.abort();
             return;
@@ -246,7 +247,7 @@ impl Runtime {
     }
 
     /// Runs until told to stop. An error says why the disk failed.
-    async fn serve(&mut self) -> Result<(), String> {
+    async fn serve(&mut self) -> Result<(), DiskFailure> {
         if let Some(list) = self.net.access_list() {
             self.protocol.set_expelled(list.expelled());
         }
@@ -412,7 +413,7 @@ impl Runtime {
         }
     }
 
-    fn disk_event(&mut self, event: &roundtable_storage::Event) -> Result<(), String> {
+    fn disk_event(&mut self, event: &roundtable_storage::Event) -> Result<(), DiskFailure> {
         if let Some(data) = &mut self.data {
             data.note(event);
         }
@@ -428,7 +429,7 @@ impl Runtime {
             roundtable_storage::Event::Full => self.protocol.set_full(true),
             roundtable_storage::Event::NotFull => self.protocol.set_full(false),
             roundtable_storage::Event::SnapshotNeeded(_) => {}
-            roundtable_storage::Event::Failed(error) => return Err(error.to_string()),
+            roundtable_storage::Event::Failed(error) => return Err(Arc::clone(error).into()),
         }
         Ok(())
     }
@@ -530,7 +531,7 @@ impl Runtime {
     }
 
     /// Carries out the outputs of `Protocol`. An error says why the disk failed.
-    fn carry_out(&mut self) -> Result<(), String> {
+    fn carry_out(&mut self) -> Result<(), DiskFailure> {
         let now = self.clock.now();
         if let Some(swarm) = self.protocol.serving() {
             let stored = self.rpc.services.blocks.note_duties(swarm.handover(), swarm.braked_members());
@@ -582,7 +583,7 @@ impl Runtime {
                         Err(error) if error.is_full() => {
                             tracing::warn!(%error, "the upgrade waits for free disk space");
                         }
-                        Err(error) => return Err(error.to_string()),
+                        Err(error) => return Err(DataError::File(error).into()),
                     }
                 }
                 Output::SetAside(copy) => set_aside(self.data.as_mut(), *copy),
@@ -842,8 +843,19 @@ fn set_aside(data: Option<&mut NodeDirectory>, copy: LocalCopy) {
     );
 }
 
+/// A failure of the disk, after which the node must end.
+#[derive(Debug, thiserror::Error)]
+enum DiskFailure {
+    /// A write or a sync of the log or of a snapshot has failed.
+    #[error(transparent)]
+    Store(#[from] Arc<std::io::Error>),
+    /// Another change of the data directory has failed.
+    #[error(transparent)]
+    Directory(#[from] DataError),
+}
+
 /// Persists an output. An error says why that failed.
-fn keep(data: &mut NodeDirectory, name: &str, net: &Net, output: Output) -> Result<(), String> {
+fn keep(data: &mut NodeDirectory, name: &str, net: &Net, output: Output) -> Result<(), DiskFailure> {
     let result = match output {
         Output::Begin { swarm, partitions, level } => {
             data.begin(name, net.access_list().as_deref(), swarm, partitions, level)
@@ -875,7 +887,7 @@ fn keep(data: &mut NodeDirectory, name: &str, net: &Net, output: Output) -> Resu
         }
         _ => Ok(()),
     };
-    result.map_err(|error| error.to_string())
+    Ok(result?)
 }
 
 #[cfg(test)]

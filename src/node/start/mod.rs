@@ -478,7 +478,8 @@ impl NodeBuilder {
     }
 
     fn node_name(&self) -> Result<Option<NodeName>, StartError> {
-        self.name.clone().map(NodeName::try_from).transpose().map_err(StartError::Name)
+        let name = self.name.clone().map(NodeName::try_from).transpose();
+        name.map_err(|error| StartError::Name(error.to_string()))
     }
 
     fn checked_labels(&self) -> Result<Labels, LabelError> {

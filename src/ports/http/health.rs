@@ -19,7 +19,7 @@ pub(super) async fn live(client: &Client) -> Answer {
 /// The answer to `/readyz`.
 pub(super) async fn ready(client: &Client) -> Answer {
     answer(match client.internal().rpc().home() {
-        Some(node) => should_get_requests(client, node).await,
+        Some(node) => should_get_requests(client, node).await.map_err(|it| it.to_string()),
         None => {
             client.view().await.map(|_| "a node of the swarm answers".to_owned()).map_err(|it| it.to_string())
         }

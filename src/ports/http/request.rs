@@ -1,5 +1,6 @@
 //! Reads what a request asks for: its path and its parameters.
 
+use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -36,10 +37,10 @@ impl Parameters {
     }
 
     /// Takes a parameter that `parse` understands.
-    pub(super) fn parsed<T>(
+    pub(super) fn parsed<T, E: Display>(
         &mut self,
         name: &str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Option<T>, Problem> {
         let Some(bytes) = self.bytes(name) else { return Ok(None) };
         let text = String::from_utf8_lossy(&bytes);

@@ -95,7 +95,12 @@ fn step(json: StepJson) -> Result<Step, String> {
         "if_value" => Step::If(key, Condition::Value(bytes()?)),
         "get" => Step::Get(key),
         "put" => {
-            let ttl = ttl.take().as_deref().map(parse_positive_duration).transpose()?;
+            let ttl = ttl
+                .take()
+                .as_deref()
+                .map(parse_positive_duration)
+                .transpose()
+                .map_err(|error| error.to_string())?;
             let ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1));
             Step::Change(key, Change::Put { value: bytes()?, ttl_ms, token: token.take().map(FencingToken) })
         }

@@ -40,7 +40,7 @@ pub use members::{MAX_PROFILES, MemberInfo, MemberList, Presence, Profile};
 pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
-pub use names::{MemberNames, NodeName};
+pub use names::{MemberNames, NodeName, NodeNameError};
 pub use peers::{LeaderPenalty, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
 pub use ready::StartPhase;
 pub use redis::RedisPorts;

@@ -22,10 +22,18 @@ impl NodeName {
     }
 }
 
-impl TryFrom<String> for NodeName {
-    type Error = String;
+/// The text is not allowed as a node's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[error(
+    "a node's name is up to {MAX_NAME_BYTES} bytes of letters and digits, with `-`, `_` or `.` between them"
+)]
+pub struct NodeNameError;
 
-    fn try_from(name: String) -> Result<Self, String> {
+impl TryFrom<String> for NodeName {
+    type Error = NodeNameError;
+
+    fn try_from(name: String) -> Result<Self, NodeNameError> {
         // Two dots stand between a name and an id, and a dash begins an option.
         let is_label = |label: &str| {
             label.starts_with(char::is_alphanumeric)
@@ -34,9 +42,7 @@ impl TryFrom<String> for NodeName {
         if name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label) {
             return Ok(Self(name));
         }
-        Err(format!(
-            "a node's name is up to {MAX_NAME_BYTES} bytes of letters and digits, with `-`, `_` or `.` between them"
-        ))
+        Err(NodeNameError)
     }
 }
 

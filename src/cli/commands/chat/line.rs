@@ -321,7 +321,7 @@ fn put(key: String, mut words: &[Word<'_>]) -> Result<ChatInput, String> {
                 rest
             }
             [rest @ .., option, time] if !rest.is_empty() && option.typed == "--ttl" && ttl.is_none() => {
-                ttl = Some(parse_positive_duration(&time.text()?)?);
+                ttl = Some(parse_positive_duration(&time.text()?).map_err(|error| error.to_string())?);
                 rest
             }
             _ => break,

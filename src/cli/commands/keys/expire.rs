@@ -11,7 +11,7 @@ use crate::output::entry::{not_found, written};
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 use roundtable_client::Error;
-use roundtable_client::report::units::parse_positive_duration;
+use roundtable_client::report::units::{AmountError, parse_positive_duration};
 
 /// Set or clear a key's time to live
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ pub(crate) struct Expire {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Ttl(Option<Duration>);
 
-fn parse_ttl(text: &str) -> Result<Ttl, String> {
+fn parse_ttl(text: &str) -> Result<Ttl, AmountError> {
     if text == "never" {
         return Ok(Ttl(None));
     }

@@ -7,8 +7,25 @@ use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_replication::MultiRaft;
 use roundtable_ring::{Division, Growth, PartitionCount, RingPosition, Span};
-use roundtable_state_machine::{Decision, Operation, Query};
+use roundtable_state_machine::{Decision, LimitError, Operation, Query};
 use roundtable_wire::Request;
+
+/// Why a partition must not serve a request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidRequest {
+    #[error(transparent)]
+    Limit(#[from] LimitError),
+    #[error("a swarm does not dissolve into itself")]
+    DissolvesIntoItself,
+    #[error("only the partition's leader may propose this")]
+    LeaderOnly,
+    #[error("these are not the partitions of a transaction")]
+    TransactionPartitions,
+    #[error("a key does not belong to partition {0}")]
+    SomeKeyElsewhere(PartitionId),
+    #[error("the key does not belong to partition {0}")]
+    KeyElsewhere(PartitionId),
+}
 
 #[derive(Debug)]
 pub(crate) struct PartitionLayout {
@@ -99,7 +116,7 @@ impl PartitionLayout {
         span: Span,
         operation: &Operation,
         metadata: &KnownMetadata,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidRequest> {
         let start = |id: PartitionId| {
             let born =
                 self.division.newborn(id).filter(|born| born.depth() <= metadata.own().growth.target());
@@ -118,7 +135,7 @@ impl PartitionLayout {
             }
             _ => true,
         };
-        if fits { Ok(()) } else { Err("these are not the partitions of a transaction".to_owned()) }
+        if fits { Ok(()) } else { Err(InvalidRequest::TransactionPartitions) }
     }
 
     /// Checks the request's limits, and that its key belongs to the partition.
@@ -127,25 +144,25 @@ impl PartitionLayout {
         span: Span,
         request: &Request,
         metadata: &KnownMetadata,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidRequest> {
         let partition = span.number();
         let key = match request {
             Request::Write { operation, .. } => {
-                operation.check().map_err(|error| error.to_string())?;
+                operation.check()?;
                 if matches!(operation, Operation::Seal { into, .. } if *into == self.swarm) {
-                    return Err("a swarm does not dissolve into itself".to_owned());
+                    return Err(InvalidRequest::DissolvesIntoItself);
                 }
                 if operation.key().is_none() && !operation.is_idempotent() {
-                    return Err("only the partition's leader may propose this".to_owned());
+                    return Err(InvalidRequest::LeaderOnly);
                 }
                 self.check_transaction(span, operation, metadata)?;
                 if operation.keys().any(|key| !span.holds(self.position_of(key))) {
-                    return Err(format!("a key does not belong to partition {partition}"));
+                    return Err(InvalidRequest::SomeKeyElsewhere(partition));
                 }
                 None
             }
             Request::Read { query, .. } => {
-                query.check().map_err(|error| error.to_string())?;
+                query.check()?;
                 match query {
                     Query::GetMany { keys } => {
                         keys.iter().map(|key| &key.name[..]).find(|key| !span.holds(self.position_of(key)))
@@ -154,7 +171,7 @@ impl PartitionLayout {
                 }
             }
             Request::Wait { watch, .. } => {
-                watch.check().map_err(|error| error.to_string())?;
+                watch.check()?;
                 watch.key()
             }
             Request::Export(_)
@@ -173,9 +190,7 @@ impl PartitionLayout {
             | Request::Access(_) => None,
         };
         match key {
-            Some(key) if !span.holds(self.position_of(key)) => {
-                Err(format!("the key does not belong to partition {partition}"))
-            }
+            Some(key) if !span.holds(self.position_of(key)) => Err(InvalidRequest::KeyElsewhere(partition)),
             _ => Ok(()),
         }
     }

@@ -140,7 +140,7 @@ impl JoinedMember {
             return refused(Refusal::BadRequest(why));
         };
         if let Err(why) = self.layout.check(span, &request, &self.metadata) {
-            return refused(Refusal::BadRequest(why));
+            return refused(Refusal::BadRequest(why.to_string()));
         }
         if self.layout.awaits_split_for(span, &self.driver) {
             // Any other leader of this partition is of an earlier generation.

@@ -232,7 +232,7 @@ fn put_options(mut options: &[&str]) -> Result<(Option<Duration>, Option<Fencing
     let mut token = None;
     while let [name, value, rest @ ..] = options {
         match *name {
-            "--ttl" => ttl = Some(parse_positive_duration(value)?),
+            "--ttl" => ttl = Some(parse_positive_duration(value).map_err(|error| error.to_string())?),
             "--token" => token = Some(FencingToken(number(value)?)),
             _ => break,
         }

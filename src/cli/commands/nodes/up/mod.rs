@@ -194,7 +194,7 @@ fn parse_announced(text: &str) -> Result<String, AddressError> {
 }
 
 fn parse_memory_limit(text: &str) -> Result<u64, String> {
-    let bytes = parse_bytes(text)?;
+    let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
     if bytes < MIN_MEMORY_LIMIT {
         return Err(format!("a node needs at least {} MiB", MIN_MEMORY_LIMIT >> 20));
     }
@@ -209,7 +209,7 @@ fn parse_zone(text: &str) -> Result<String, ZoneError> {
 }
 
 fn parse_job_memory(text: &str) -> Result<u64, String> {
-    let bytes = parse_bytes(text)?;
+    let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
     if bytes < MIN_JOB_MEMORY {
         return Err(format!("jobs need at least {} MiB", MIN_JOB_MEMORY >> 20));
     }
