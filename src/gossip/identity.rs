@@ -99,15 +99,17 @@ pub(super) enum Gossip {
     /// their lists of members only if their fingerprints differ.
     Comparison {
         sender: Entry,
-        /// The fingerprint of all members but the sender and the receiver.
+        /// A checksum of what the sender knows about all members except itself and the receiver.
         others: Fingerprint,
-        /// Whether the receiver should respond with a `Comparison` of its own.
+        /// Whether the receiver should respond with a `Comparison` message of its own, which has the checksum of its
+        /// list of members.
         reply: bool,
     },
     /// The sender's neighbours with which the sender has no link. It asks whether the receiver has one. This message is
     /// sent from protocol level 6 on.
     Unreached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
-    /// The response to `Unreached`: the nodes of that message with which the sender of this response has a link.
+    /// The response to an `Unreached` message, which lists the nodes that its sender cannot reach. The response has
+    /// those of the listed nodes with which the responding node has a link.
     Reached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
 }
 
@@ -115,9 +117,9 @@ pub(super) enum Gossip {
 /// their lists of members differ.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Fingerprint {
-    /// The number of members that the fingerprint covers.
+    /// The number of members that this checksum of a member list covers.
     members: u32,
-    /// The wrapping sum of the members' hashes.
+    /// The checksum of a list of members: the wrapping sum of a hash of each member.
     sum: u64,
 }
 

@@ -26,8 +26,8 @@ const REFUSED_GRACE: Duration = Duration::from_secs(1);
 /// connections are evidence that the member's process has exited.
 #[derive(Debug)]
 pub(super) struct Refusals {
-    /// The time after which a refused connection no longer counts, because it is too late to say anything about the
-    /// broken link.
+    /// The time until which a refused connection to a member counts as evidence that its process has exited. A later
+    /// refusal says nothing about why this node's link with the member broke.
     pub(super) until: Timestamp,
     this_node: bool,
     another: bool,

@@ -19,8 +19,9 @@ use roundtable_core::time::Timestamp;
 /// The state of a node that only listens to gossip: it learns the members, but has not announced itself as one.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
-    /// The number of members in the last fingerprint that a member sent to this node, not counting that member and this
-    /// node. `None`: no member has introduced itself yet.
+    /// How many members the swarm has besides this node and one other member, according to the last summary of its
+    /// member list that the other member sent. It tells this node when it has heard of all members. `None`: no member
+    /// has sent a summary yet.
     others: Option<usize>,
 }
 

@@ -67,18 +67,21 @@ pub struct Membership {
     fingerprint: Fingerprint,
     /// The members and joining nodes that have a link with this node.
     links: BTreeSet<NodeId>,
-    /// The nodes whose list of members may differ from this node's, each with the number of times that this node will
-    /// still compare the lists.
+    /// The linked nodes whose list of members may differ from this node's list. Each has the number of times that this
+    /// node will still compare the two lists.
     differing: BTreeMap<NodeId, u8>,
-    /// How many more times this node may send its whole list of members unasked in the current announce period.
+    /// How many more times this node may send its whole list of members to a node that has not asked for it. The
+    /// allowance is renewed periodically, at each `announce_period` of the configuration.
     offers: usize,
     /// The members whose link broke, each with the time at which it becomes suspect if the link is not restored.
     suspect_at: BTreeMap<NodeId, Timestamp>,
     /// The members that this node suspects on its own evidence, rather than only from gossip.
     suspected: BTreeMap<NodeId, Suspicion>,
-    /// For each member whose link has just broken, the nodes whose connections that member's machine has refused since.
+    /// For each member whose link with this node has just broken, the nodes that have since dialled that member and had
+    /// their connection refused. Refused connections suggest that the member's process has exited.
     refusals: BTreeMap<NodeId, Refusals>,
-    /// The timers that foca has set, keyed by their due time and a sequence number that distinguishes equal times.
+    /// The timers that foca, the SWIM library, has set. The key is a timer's due time, and a sequence number that
+    /// distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
     timers_set: u64,
     next_announce: Timestamp,
@@ -90,9 +93,12 @@ pub struct Membership {
     sparse: Option<Sparse>,
     /// Set while this node only listens to gossip, and has not announced itself. `None`: the node is a member.
     listening: Option<Listening>,
-    /// Before this time, this node neither suspects a member because of a missing link nor declares a member dead.
+    /// Before this time, this node neither suspects a member because of a missing link nor declares a member dead. The
+    /// time is postponed when this node has itself been too slow, because the missing links are then probably its own
+    /// fault.
     accuses_from: Timestamp,
-    /// Before this time, the node starts no probe.
+    /// Before this time, this node starts no SWIM probe. Probes are postponed when a large swarm becomes small, so that
+    /// links with all members can come up first.
     probes_from: Timestamp,
     outputs: VecDeque<Output>,
 }
@@ -108,8 +114,8 @@ struct Record {
 /// This node's own suspicion of a member.
 #[derive(Clone, Copy)]
 struct Suspicion {
-    /// When the member is declared dead, unless it has refuted the suspicion by then, by raising its `incarnation` or
-    /// `refutation` number.
+    /// When this node declares the suspected member dead. The member can refute the suspicion before then, by
+    /// announcing a higher incarnation number: either Roundtable's or SWIM's own.
     deadline: Timestamp,
     incarnation: u64,
     refutation: u16,

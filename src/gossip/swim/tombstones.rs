@@ -21,7 +21,8 @@ use roundtable_core::time::Timestamp;
 pub(super) struct Tombstones {
     /// For each forgotten member, its last incarnation, and whether it left rather than died.
     of: BTreeMap<NodeId, (u64, bool)>,
-    /// The keys of `of`, in the order in which the members were forgotten.
+    /// The ids of the forgotten members that have a tombstone (a record of their last incarnation), in the order in
+    /// which they were forgotten. If there are too many tombstones, the oldest is dropped.
     order: VecDeque<NodeId>,
 }
 

@@ -32,10 +32,12 @@ const ASK_INTERVAL: Duration = Duration::from_secs(3);
 /// reach the neighbours that it cannot.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
-    /// The members that this node treats as neighbours for a while, because one of the two is the other's witness. Each
-    /// has the time at which that ends.
+    /// The members that this node temporarily treats as gossip neighbours, each with the time at which that ends. A
+    /// member is added when it asks this node, or responds to this node's question, about links with neighbours that
+    /// the asking node cannot reach.
     stand_ins: VecMap<NodeId, Timestamp>,
-    /// When this node last asked its witnesses. `None`: there is no unreachable neighbour to ask about.
+    /// When this node last asked its linked members whether they can reach the gossip neighbours that it cannot reach
+    /// itself. `None`: there is no unreachable neighbour to ask about.
     asked: Option<Timestamp>,
 }
 
