@@ -138,7 +138,8 @@ impl Division {
 /// their arcs begin, which no split changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// Where the arc begins, given as the number of the partition that would begin there after [`MAX_DEPTH`] doublings.
+    /// Where the partition's range of key hashes begins. The unit is the smallest possible range: that of one partition
+    /// after the swarm has doubled its partitions [`MAX_DEPTH`] times.
     start: u32,
     division: Division,
 }

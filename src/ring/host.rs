@@ -27,8 +27,8 @@ pub struct Host {
     pub zone: Option<DomainName>,
     /// Whether the member keeps its data across a restart.
     pub durable: bool,
-    /// The member's incarnation in gossip. It increases with each restart, and when the member refutes what other
-    /// members say about it.
+    /// The member's incarnation number in gossip, which shows which of two reports about its host is newer. It
+    /// increases with each restart, and when the member refutes what other members say about it.
     pub start: u64,
 }
 

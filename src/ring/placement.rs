@@ -57,8 +57,9 @@ const BOUND: (u64, u64) = (5, 4);
 /// reached their load bound that a partition needs more.
 const NEAREST: usize = 16;
 
-/// How much a partition prefers a member, where lower is better. The first field is the clockwise distance from the
-/// partition to the member's next virtual node, divided by the member's weight. The second is the member's index.
+/// How much a partition prefers a member as its replica, where lower is better. The first field is the clockwise
+/// distance on the hash circle from the partition to the member's next position (virtual node), divided by the member's
+/// weight. The second is the member's index.
 type Preference = (u64, usize);
 
 /// Computes the replica sets of all partitions, and returns them concatenated: `width` members each, the owner first.
@@ -254,10 +255,11 @@ struct Assignment<'a> {
     preferences: &'a [Vec<Preference>],
     bounds: &'a [usize],
     spread: Option<&'a Spread>,
-    /// The members that each partition has so far. Invariant: distinct, and each among the partition's preferences.
+    /// For each partition, the indexes of the members that are assigned to it so far. Invariant: a partition's members
+    /// are distinct, and each is in that partition's list of preferred members.
     chosen: Vec<Vec<usize>>,
-    /// For each member, the number of partitions that have chosen it. Invariant: `loads[m] <= bounds[m]`, unless no
-    /// assignment can keep within the bounds.
+    /// For each member, the number of partitions that are assigned to it so far. Invariant: no member has more than its
+    /// limit in `bounds`, unless no assignment can keep within those limits.
     loads: Vec<usize>,
 }
 

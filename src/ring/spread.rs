@@ -32,10 +32,11 @@ const MAX_EXCESS: u64 = 2;
 /// their indexes in the ring.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// For each member, its two failure domains as indexes into `most`: its zone, and its machine. If the rule limits
-    /// only zones or only machines, both indexes stand for the same group of members.
+    /// For each member, the numbers of its two failure domains: first its zone, then its machine. The numbers are
+    /// indexes into the list of each domain's replica limit. If only zones or only machines have a limit, both numbers
+    /// stand for the same group of members.
     domains: Vec<[usize; 2]>,
-    /// For each failure domain, the most replicas of one partition that it may hold.
+    /// For each failure domain (a zone or a machine), the most replicas of one partition that the domain may hold.
     most: Vec<usize>,
     /// For each member, the fraction of all partitions that it should hold, in units of 1/[`WHOLE`].
     pub(super) shares: Vec<u64>,
