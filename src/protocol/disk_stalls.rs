@@ -26,8 +26,8 @@ pub struct StallDetector {
     /// Since when the disk's queue has accepted no more writes. `None`: it accepts them.
     busy_since: Option<Timestamp>,
     stalled: bool,
-    /// The number of the last batch of writes that was given to the disk. `written` is the number of the last batch
-    /// that the disk has finished.
+    /// The sequence number of the last batch of writes that the node has given to the disk. The next field, `written`,
+    /// is that of the last batch that the disk has finished.
     given: u64,
     written: u64,
     /// For how long the disk has finished none of its pending writes. `None`: no write was pending at the last check.

@@ -62,7 +62,7 @@ pub enum NodeEvent {
     /// Another node has no room in its memory for a replica of a partition that this node leads. A third node takes the
     /// replica, if any has room.
     TooLarge {
-        /// The partition that doesn't fit.
+        /// The partition whose replica doesn't fit into the other node's memory.
         partition: PartitionId,
         /// The node that has no room for the replica.
         node: NodeId,
@@ -117,8 +117,8 @@ pub enum NodeEvent {
         /// The IP address of the member's end of the previous link.
         before: std::net::IpAddr,
     },
-    /// A node of the swarm was found, but is full or too busy to let this node in yet. This node keeps trying, and
-    /// creates no second swarm.
+    /// This node has found another node of its swarm, but that node has too many links or is too busy to let this node
+    /// join yet. This node keeps trying, and creates no second swarm.
     Busy {
         /// The address of the node that was found.
         address: String,
@@ -189,7 +189,7 @@ pub enum NodeEvent {
     /// The other node of a swarm of two has stopped. This node continues alone, so new writes are only on this node's
     /// disk.
     OnOneDisk {
-        /// The stopped node, which gets the new writes when it is back.
+        /// The stopped node. New writes are on only one disk until that node is back and has received them.
         until: NodeId,
     },
     /// An operator removed this node while it was away. The node has handed over its data, and no longer serves. The
@@ -211,12 +211,12 @@ pub enum NodeEvent {
         /// The data directory of the stopped node.
         directory: std::path::PathBuf,
     },
-    /// A swarm with the same name and secret has responded, but it is neither the swarm of the node's ticket nor a
-    /// successor of that swarm. The node keeps waiting for the ticket's swarm.
+    /// A swarm with the same name and secret has responded, but it is not the swarm that this node's ticket names, nor
+    /// a restored copy of it, nor a swarm that it has dissolved into. The node keeps waiting for the ticket's swarm.
     OtherSwarm {
-        /// The swarm of the ticket.
+        /// The swarm that this node's ticket names, and for which the node keeps waiting.
         wanted: SwarmId,
-        /// The swarm that has responded.
+        /// The swarm that has responded instead of the swarm that this node's ticket names.
         found: SwarmId,
     },
 }

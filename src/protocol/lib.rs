@@ -103,7 +103,7 @@ pub struct ProtocolConfig {
     pub replace_after: Option<Duration>,
     /// Whether the times to live of keys pause while their partition is not running.
     pub ignores_time_off: bool,
-    /// How the replicas divide long computations, so that they don't delay requests.
+    /// How the replicas divide a long computation into short steps, so that it doesn't delay requests.
     pub slice_config: roundtable_replication::SliceConfig,
     /// The multiaddresses at which this node listens.
     pub addresses: Vec<String>,
@@ -111,7 +111,8 @@ pub struct ProtocolConfig {
     pub ticket: Hidden<String>,
     /// Whether the node keeps its data across a restart.
     pub durable: bool,
-    /// A snapshot of more than this many bytes is written separately from the batches of log writes. See
+    /// The size limit in bytes for a Raft snapshot that is written to disk in one batch with log entries. A larger
+    /// snapshot is written separately, so that it doesn't delay them. See
     /// [`MultiRaftConfig::batch_snapshot_bytes`](roundtable_replication::MultiRaftConfig::batch_snapshot_bytes).
     pub batch_snapshot_bytes: usize,
     /// The node's incarnation in gossip. It must be higher than every incarnation from before a restart.
@@ -145,7 +146,8 @@ pub struct Resume {
     pub members: Vec<RememberedMember>,
     /// The machine and zone of each remembered member, including this node.
     pub hosts: Hosts,
-    /// The members' names, the replaced members, and whether this node was still joining.
+    /// What the node saved about the members besides their addresses and hosts: their names, which members were
+    /// replaced while they were away, and whether this node itself was still joining.
     pub notes: MemberNotes,
     /// The logs, snapshots and votes of the node's replicas.
     pub stored: Stored,
@@ -200,7 +202,8 @@ pub enum Output {
         members: Vec<RememberedMember>,
         /// The machine and zone of each member with data, and of this node.
         hosts: Hosts,
-        /// The members' names, the replaced members, and whether this node is still joining.
+        /// What to save about the members besides their addresses and hosts: their names, which members were replaced
+        /// while they were away, and whether this node itself is still joining.
         notes: MemberNotes,
     },
     /// Save this copy of a partition, which a recovery has replaced. It must be saved before any later
@@ -242,24 +245,24 @@ pub enum Output {
     },
     /// Ask a linked member for its status, and report with [`JoinedMember::note_disk_of`] whether it has a data directory.
     AskForDisk {
-        /// The member to ask.
+        /// The member to ask whether it has a data directory.
         node: NodeId,
     },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Protocol::note_origin`].
     AskForOrigin {
         /// The node to ask.
         node: NodeId,
-        /// The swarm of the node that is asked.
+        /// The other swarm, which is asked whether it was restored from a backup of this node's swarm.
         theirs: SwarmId,
         /// This node's swarm.
         ours: SwarmId,
     },
-    /// Ask a linked node whether its swarm is a successor of one of the `wanted` swarms, by a restore or because that
-    /// swarm dissolved into it; report with [`Protocol::note_descent`].
+    /// Ask a linked node whether its swarm continues a swarm that this node's tickets name: either as a restored copy,
+    /// or because the named swarm has dissolved into it. Report the response with [`Protocol::note_descent`].
     AskForDescent {
         /// The node to ask.
         node: NodeId,
-        /// The swarm of the node that is asked.
+        /// The other swarm, which is asked whether it continues a swarm that this node's tickets name.
         swarm: SwarmId,
         /// The swarms that this node's tickets name.
         wanted: BTreeSet<SwarmId>,
@@ -324,15 +327,18 @@ pub enum Output {
     /// into another one or, unless it has dissolved already, to remove the seals of an unfinished attempt. Report with
     /// [`Protocol::attempt_ended`].
     Seal {
-        /// This node's swarm, whose partitions are sealed.
+        /// This node's swarm, whose partitions are to be sealed so that they accept no writes.
         from: SwarmId,
-        /// The number of partitions of the swarm that is sealed.
+        /// The number of partitions of this node's swarm, which are all to be sealed against writes.
         partitions: u32,
-        /// The swarm that the sealed swarm is, or was, to dissolve into.
+        /// The other swarm, into which this node's empty swarm should dissolve. If the purpose is only to remove old
+        /// seals (which block writes), it is the swarm into which the unfinished attempt would have dissolved.
         into: SwarmId,
-        /// A random number that tells the seals of this attempt from those of other attempts.
+        /// A random id for this attempt to seal the partitions against writes. It distinguishes this attempt's seals
+        /// from those of other attempts.
         attempt: u128,
-        /// Whether to dissolve the swarm, or only to remove old seals.
+        /// Why the partitions are sealed against writes: to dissolve the swarm, or only to take over and remove the
+        /// seals of an unfinished attempt to dissolve it.
         purpose: SealPurpose,
     },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
@@ -361,18 +367,19 @@ pub struct Protocol {
     /// The protocol level of the link with each linked node.
     link_levels: VecMap<NodeId, Level>,
     stage: Stage,
-    /// Whether the swarm seems empty: this node doesn't know that it holds any key. Only an empty swarm may dissolve
-    /// into another one (see `same_name`).
+    /// Whether this node's swarm seems empty: the node knows of no key in the swarm. Only an empty swarm may dissolve
+    /// into another one with the same name (see `same_name`).
     empty: bool,
     next_hello: Timestamp,
-    /// The peers whose repeated hello is held back, so that it can share a packet with the next ping. See
-    /// [`Protocol::repeat_hellos`].
+    /// The peers to which this node owes its periodic hello, the message that says which swarm it is in. The hello is
+    /// held back so that it can share a packet with the next ping. See [`Protocol::repeat_hellos`].
     unrepeated: BTreeSet<NodeId>,
-    /// Whether the last check found that all other members left without handing over data.
+    /// Whether the last check found that this node's swarm no longer exists: all other members with data have left, and
+    /// this node holds no replica.
     deserted: bool,
     same_name: SameName,
-    /// The data directory of a stopped node that belongs to a swarm with the same name. While this is set, this node
-    /// stops instead of creating its first swarm.
+    /// The data directory of another, stopped node that belongs to a swarm with the same name. While this is set, this
+    /// node stops if it finds no swarm, because creating its first swarm would make a second one with that name.
     namesake: Option<PathBuf>,
     member_waits: MemberWaits,
     /// After a client has asked the node to stop, the time at which it stops even if it has not handed over its
@@ -384,7 +391,8 @@ pub struct Protocol {
     expelled: BTreeSet<NodeId>,
     /// The status of the disk, as the caller last reported it.
     storage: Option<StorageStatus>,
-    /// The metrics of requests, as the caller last reported them. `jobs` has those of jobs.
+    /// The metrics of the requests to this node, as the node's runtime last reported them. The next field, `jobs`, has
+    /// the metrics of jobs.
     requests: Vec<RequestMetrics>,
     jobs: Vec<JobMetrics>,
     outputs: VecDeque<Output>,

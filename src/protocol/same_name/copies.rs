@@ -15,19 +15,21 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_wire::{ConflictKind, Member as _, Message, SwarmConflict};
 use tracing::warn;
 
-/// Whether another swarm, with one of whose nodes this node is linked, is a restored copy of this node's swarm.
+/// Whether another swarm with the same name is a restored copy of this node's swarm. This node tracks that for each
+/// swarm in which it has a linked node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// The other swarm has not responded yet. Its last report of its size is held here, because the warning for the
-    /// operator depends on the response.
+    /// The other swarm has not yet said whether it is a restored copy of this node's swarm. The value is that swarm's
+    /// last report of its size, which is held back because the warning for the operator depends on the response.
     Unknown(Option<SwarmReport>),
     /// The other swarm is not a copy of this swarm. It may still become one, by restoring a backup.
     Unrelated,
     Copy {
         host: Option<IpAddr>,
-        /// The size of the copy, as the copy last reported it.
+        /// The number of members of the restored copy of this node's swarm, as that copy last reported it.
         size: SwarmSize,
-        /// Whether this node was cut off from its own swarm when it last warned about the copy.
+        /// Whether this node was cut off from its own swarm when it last warned the operator about this restored copy
+        /// of the swarm.
         was_cut_off: bool,
     },
 }

@@ -25,8 +25,9 @@ const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
 pub enum SealPurpose {
     /// To dissolve the swarm into another swarm with the same name.
     Dissolve,
-    /// To remove the seals that an unfinished attempt to dissolve has left. Sealing again makes all seals belong to
-    /// this node, which may then remove them.
+    /// To let the partitions accept writes again, after an unfinished attempt to dissolve the swarm has left them
+    /// sealed against writes. This node first seals them again, which makes it the owner of all seals, so that it may
+    /// remove them.
     Break,
 }
 

@@ -53,20 +53,22 @@ const MAX_SWARMS: usize = 64;
 /// What a node knows about other swarms that have the same name as its own swarm.
 #[derive(Debug)]
 pub(super) struct SameName {
-    /// The swarm that all linked peers are in, if they are in any. While this is set, the node skips the search for a
-    /// second swarm among its peers. `None`: the peers must be checked again.
+    /// The one swarm that all linked nodes are in, apart from nodes that have no swarm yet. While this is set, this
+    /// node doesn't check its linked nodes for a second swarm. `None`: they must be checked again.
     only_swarm: Option<SwarmId>,
-    /// The earliest time of the next attempt to dissolve this swarm, or to remove the seals that an unfinished attempt
-    /// has left on its partitions.
+    /// The earliest time of this node's next attempt to dissolve its empty swarm into another one, or to make its
+    /// partitions accept writes again after an unfinished attempt.
     next_attempt: Timestamp,
-    /// Since when a partition on this node has been sealed against writes, although there is no swarm to dissolve into.
+    /// Since when a partition on this node has been sealed (closed to writes, so that its empty swarm can dissolve),
+    /// although this node knows no swarm to dissolve into. If that lasts too long, the node removes the seals.
     sealed_since: Option<Timestamp>,
     /// The dissolved swarms that this node was a member of, each with the swarm that it dissolved into. The node never
     /// joins a dissolved swarm again.
     dissolved: VecMap<SwarmId, SwarmId>,
     /// The other swarms with the same name that also hold data, and that this node has already reported to the user.
     reported_apart: BTreeSet<SwarmId>,
-    /// For each other swarm with a linked node, whether it is a restored copy of this swarm.
+    /// For each other swarm in which this node has a linked node, whether that swarm is a restored copy of this node's
+    /// swarm.
     relations: VecMap<SwarmId, Relation>,
     rivals: KnownConflicts,
     /// The twin, a second process with this node's id, to which this node has given way. While this is set, the node

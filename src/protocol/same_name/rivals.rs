@@ -33,12 +33,12 @@ pub(super) struct KnownConflicts(Vec<Evidence>);
 #[derive(Debug)]
 struct Evidence {
     rival: SwarmConflict,
-    /// If the evidence is a refused connection, the node at its other end. A later link with that node disproves the
-    /// evidence.
+    /// If this node learned of the rival because a connection was refused, the node at the other end of that
+    /// connection. A later link with that node shows that there is no conflict.
     peer: Option<NodeId>,
     until: Timestamp,
-    /// Whether the evidence proves that clients should not use this node's swarm, so that the node refuses writes and
-    /// locks.
+    /// Whether the conflict with a rival (such as a second swarm with the same name) proves that clients should not use
+    /// this node's swarm. If so, this node refuses writes and locks.
     is_decisive: bool,
 }
 

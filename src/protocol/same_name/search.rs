@@ -57,8 +57,8 @@ pub enum Creation {
     Expecting(usize),
     /// The node may create a swarm without any further condition.
     Free,
-    /// The node creates a swarm without searching first, in order to restore a backup. Later searches use
-    /// `WhenAllowed`.
+    /// The node creates a swarm without searching for one first, in order to restore a backup into it. If it has to
+    /// search later, it creates a swarm only with permission, as with `WhenAllowed`.
     AtOnce,
 }
 
@@ -67,32 +67,36 @@ pub enum Creation {
 pub(crate) struct SwarmSearch {
     me: NodeId,
     may_create: bool,
-    /// If the node waits for other new nodes before it may create a swarm: how many nodes it needs, and how many it had
-    /// met at its last report.
+    /// If this node must meet other new nodes before it may create a swarm: how many nodes are needed, and how many it
+    /// had met when it last counted them. Both numbers include this node.
     expected: Option<(usize, usize)>,
-    /// The discovery window: how long the node listens after meeting a new node, before it creates a swarm. `latest` is
-    /// the time after which new nodes no longer extend the wait.
+    /// How long this node keeps looking for an existing swarm after it has met a new node, before it creates a swarm.
+    /// The next field, `latest`, is the time after which new nodes no longer extend the wait.
     window: Duration,
     latest: Timestamp,
     /// The node creates no swarm before this time.
     listen_until: Timestamp,
-    /// The nodes that responded but didn't let this node in, each with the time until which it keeps this node from
-    /// creating a swarm. There are at most [`MAX_BUSY`].
+    /// The discovered nodes that responded, but were too busy to accept a link with this node. They may be in a swarm,
+    /// so each has a time until which this node waits for it instead of creating a swarm. There are at most
+    /// [`MAX_BUSY`].
     busy: VecMap<NodeId, Timestamp>,
-    /// The nodes with which a handshake is in progress, each with the time until which it keeps this node from creating
-    /// a swarm. There are at most [`MAX_BUSY`].
+    /// The discovered nodes with which a handshake is in progress. They may be in a swarm, so each has a time until
+    /// which this node waits for it instead of creating a swarm. There are at most [`MAX_BUSY`].
     answered: VecMap<NodeId, Timestamp>,
-    /// Until this time, nodes that haven't proved that they know the secret can delay the creation of a swarm.
+    /// Until this time, this node delays creating a swarm for discovered nodes that haven't proved that they know the
+    /// secret. The delay is limited, because any process on the network can pretend to be a node.
     unproven_until: Timestamp,
-    /// Whether the user was already told about a node that responds but doesn't let this node in.
+    /// Whether the user was already told that a discovered node responds, but is too busy to accept a link with this
+    /// node.
     reported_busy: bool,
-    /// Whether discovery has found a node that this node has neither linked with nor ruled out yet.
+    /// Whether discovery has found a node that no dial has yet linked with or ruled out. That node may be in a swarm,
+    /// so this node waits before it creates one.
     pub(crate) has_untried: bool,
     pub(crate) seeds: Seeds,
     /// The linked nodes, each with the time at which its link came up, and its last hello: the message that says which
     /// swarm it is in.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
-    /// The linked nodes that were cut off from most of their swarm when their link came up.
+    /// The linked nodes that were cut off from most of their own swarm when their link with this node came up.
     cut_off: BTreeSet<NodeId>,
 }
 

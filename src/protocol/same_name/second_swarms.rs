@@ -46,7 +46,8 @@ impl SwarmSize {
     }
 }
 
-/// A report about another swarm with the same name: the fields of a [`Message::OtherSwarm`], and its sender.
+/// A report in which a node of another swarm with the same name describes that swarm: the fields of a
+/// [`Message::OtherSwarm`], and its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SwarmReport {
     pub(crate) from: NodeId,

@@ -28,12 +28,14 @@ pub struct Seeds {
     nodes: BTreeSet<NodeId>,
     /// The swarms that the user's tickets name, and the swarms that this node's swarm has dissolved into.
     swarms: BTreeSet<SwarmId>,
-    /// Until this time, the node joins only the nodes and swarms that the user has named. Afterwards, it may join any
-    /// swarm that its tickets allow.
+    /// Until this time, this node joins only the nodes and swarms that the user has named, by an address or a ticket.
+    /// Afterwards, it may also join another swarm that discovery finds, unless its tickets rule that swarm out.
     binding_until: Timestamp,
-    /// The swarms of the node's tickets. The node may join only one of these swarms, or a successor of one.
+    /// The swarms that this node's tickets name. The node may join only one of these swarms, a restored copy of one, or
+    /// a swarm that one has dissolved into.
     bound_to: BTreeSet<SwarmId>,
-    /// For each other swarm that this node has asked, whether it is a successor of a swarm in `bound_to`.
+    /// For each other swarm that this node has asked, whether it continues a swarm that this node's tickets name:
+    /// either as a restored copy, or because the named swarm has dissolved into it.
     descents: VecMap<SwarmId, Ancestry>,
 }
 

@@ -15,11 +15,14 @@ use roundtable_wire::Leave;
 /// leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LastCopies {
-    /// Keep the data and stay a member, because the client that requested the leave may not know what would be lost.
+    /// The leaving node keeps the data that no other node takes over, and stays a member, because the client that
+    /// requested the leave may not know what would be lost.
     Keep,
-    /// Stop anyway, because the process is exiting. A data directory stays as it is, and data in memory is lost.
+    /// The leaving node stops even though no other node has taken over some of its data, because its process is
+    /// exiting. A data directory stays as it is, and data in memory is lost.
     End,
-    /// Delete the data and leave, because the client has explicitly requested that.
+    /// The leaving node deletes the data that no other node takes over, and leaves, because the client has explicitly
+    /// requested that.
     Discard,
 }
 
@@ -45,7 +48,7 @@ pub enum StoredBlocks {
     Counted {
         /// The number of dataset blocks on this node.
         count: usize,
-        /// The blocks that this node cannot hand over to another member.
+        /// Counts of the dataset blocks that this node cannot hand over to another member.
         stranded: StrandedBlocks,
     },
 }
@@ -61,20 +64,21 @@ impl StoredBlocks {
 pub struct StrandedBlocks {
     /// The number of this node's blocks that no other member has or can get, including the unreadable ones.
     pub all: usize,
-    /// How many of the stranded blocks this node can't read. The rest are stranded because the other members refuse
-    /// them.
+    /// Of this node's dataset blocks that no other member has or can get, the number that this node can't read. The
+    /// rest are readable, but the other members refuse them.
     pub unreadable: usize,
-    /// The number of datasets whose directories can't be listed. Each counts as one unreadable block.
+    /// The number of datasets whose directories on this node's disk can't be listed. Each counts as one block that the
+    /// node can't read, and so can't hand over.
     pub unlisted: usize,
 }
 
 /// When a leaving node may delete its copy of a dataset block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover {
-    /// When all members that should store the block have it.
+    /// The leaving node may delete a dataset block once all members that should store the block have it.
     Complete,
-    /// When at least one other member has the block, and so do all members that should store it and are able to. This
-    /// applies if the node can't stay a member.
+    /// The leaving node may delete a dataset block once at least one other member has it, and so does every member that
+    /// should store it and is able to. This rule applies if the node can't stay a member.
     Partial,
 }
 
@@ -83,9 +87,10 @@ pub enum Handover {
 pub(crate) struct StuckData {
     /// The number of partitions that cannot be handed over, and that hold data or have no quorum.
     pub(crate) partitions: usize,
-    /// How many of the stuck partitions have no quorum. They may need this node's replica to regain one.
+    /// Of the partitions that this leaving node cannot hand over, the number that have no quorum. They may need this
+    /// node's replica to regain one.
     pub(crate) without_quorum: usize,
-    /// The number of keys in all stuck partitions.
+    /// The total number of keys in the partitions that this leaving node cannot hand over.
     pub(crate) keys: usize,
     /// The number of dataset blocks that cannot be handed over.
     pub(crate) blocks: usize,
@@ -134,7 +139,8 @@ impl fmt::Display for StuckData {
 #[derive(Debug, Clone, Copy)]
 pub struct Leaving {
     pub(crate) last_copies: LastCopies,
-    /// The number of remaining replicas and dataset blocks in the last `Draining` event.
+    /// The number of replicas and dataset blocks that this leaving node still held when it last reported its progress,
+    /// in a `Draining` event.
     pub(crate) reported: usize,
     /// Since when none of the remaining data can be handed over.
     pub(crate) stuck_since: Option<Timestamp>,

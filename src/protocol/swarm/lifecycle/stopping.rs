@@ -30,7 +30,8 @@ use roundtable_wire::Message;
 /// crash. The node waits longer to give up a vote, because the other voter can't take a vote away by itself.
 const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
 
-/// The state of an orderly stop: either of this node, or of the other voter where a Raft group has only two.
+/// The state of orderly stops, in which a node hands over its leaderships before it exits. It covers this node's own
+/// stop, and the stop of the other voter in a Raft group that has only two.
 #[derive(Debug)]
 pub(crate) struct Stops {
     me: NodeId,
@@ -41,10 +42,12 @@ pub(crate) struct Stops {
     /// Whether this stopping node has waited long enough for other nodes to take over its leaderships.
     // Invariant: this is true only while the node is about to stop.
     is_overdue: bool,
-    /// The members that have told this stopping node that they continue without its vote.
+    /// The members that have told this node, while it prepares to stop, that the Raft groups they share with it will
+    /// continue without its vote.
     // Invariant: all of them are linked.
     released_by: BTreeSet<NodeId>,
-    /// The member that has stopped, and has left this node as the only voter of their Raft groups.
+    /// The other voter of this node's two-voter Raft groups, if it has stopped and so left this node as their only
+    /// voter.
     // Invariant: it is not linked.
     partner: Option<NodeId>,
 }

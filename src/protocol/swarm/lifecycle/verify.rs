@@ -40,10 +40,12 @@ pub(crate) struct Verifier {
     swarm: SwarmId,
     next_round: Timestamp,
     next_slice: Timestamp,
-    /// The partitions that the current round has yet to compare. `equal` has those whose replicas it has found equal.
+    /// The partitions whose replicas this node has yet to compare, in its current pass over all its partitions. The
+    /// next field, `equal`, has the partitions whose replicas were equal in this pass.
     waiting: Vec<PartitionId>,
     equal: Vec<PartitionId>,
-    /// The voters that have missed a time limit in the current round. The round continues without them.
+    /// The voters that have not sent the digest of their replica in time. This node doesn't ask them again until it
+    /// starts its next round of comparing the replicas of all partitions that it leads.
     silent: Vec<NodeId>,
     current: Option<Comparison>,
     // Invariant: this node has a replica of each of these partitions.

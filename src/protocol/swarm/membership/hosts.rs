@@ -31,7 +31,8 @@ pub(crate) struct KnownHosts {
     // Invariant: this node is not among them, because its own metadata has its host.
     of: Hosts,
     names: VecMap<NodeId, NodeName>,
-    /// The member with which this node last compared the known hosts. The linked members take turns.
+    /// The member with which this node last compared what they know about the members' machines and zones. The next
+    /// comparison is with the next linked member, in the order of their ids.
     told_to: Option<NodeId>,
 }
 

@@ -42,14 +42,15 @@ pub(crate) struct NeededLinks {
     /// The gossip neighbours that this node would have if no member were absent. The node keeps dialling them, so that
     /// the swarm reconnects after a network partition.
     beside: BTreeSet<NodeId>,
-    /// The messages that wait for a link, by receiver. They are dropped at the next round of hellos, a few seconds
-    /// later.
+    /// The messages for members with which this node has no link yet, by receiver. A message is sent when the link
+    /// comes up, or dropped by a periodic cleanup a few seconds later.
     // Invariant: at most MAX_UNSENT, and none for a linked member.
     unsent: VecMap<NodeId, Vec<Message>>,
     next_call_back: Timestamp,
-    /// The members that this node dials only to request or make a call back (a dial in the opposite direction), each
-    /// with the time until which that lasts. If one of these dials fails, the node requests no call back. Otherwise,
-    /// two nodes that cannot dial each other would request call backs for ever.
+    /// The members that this node dials only for a *call back*, each with the time until which that applies. In a call
+    /// back, a node that cannot dial a member asks it, through a third node, to dial in the opposite direction. If a
+    /// dial of a member listed here fails, this node requests no further call back. Otherwise, two nodes that cannot
+    /// dial each other would request call backs for ever.
     // Invariant: this node is not among them.
     calling: VecMap<NodeId, Timestamp>,
 }

@@ -27,8 +27,8 @@ const LEARNING: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Profiles {
     known: VecMap<NodeId, Profile>,
-    /// The members that had a profile when they died, and have not sent their host since. Their labels may be outdated,
-    /// because gossip may report a member's return before its new profile arrives.
+    /// The members whose labels may be outdated: they had a profile (labels, or an announced stop) when they died, and
+    /// have not sent their metadata since. Gossip may report a member's return before its new profile arrives.
     doubted: BTreeSet<NodeId>,
 }
 

@@ -28,15 +28,18 @@ const MIN_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct MoveBrake {
-    /// The value of `--replace-after`, which is the longest time for which any move of replicas is delayed.
+    /// The longest time for which this node delays moves of replicas while it waits for missing members. It is the
+    /// value of the option `--replace-after`.
     limit: Duration,
     cut_off_since: Option<Timestamp>,
-    /// Until when moves of replicas are delayed after the last outage.
+    /// Until when this node keeps delaying moves of replicas after it was last cut off from its swarm, so that the
+    /// missing members have time to return.
     outage_wait_ends: Timestamp,
     /// Until when this node waits for the members that it knew before its restart.
     restart_wait_ends: Timestamp,
-    /// While moves of replicas are delayed, the members at the time when the delay began. Only members that joined
-    /// later get copies. `None`: moves are not delayed.
+    /// The nodes that were members when this node began to delay moves of replicas, in order to wait for missing
+    /// members. During the delay, only members that are not in this set get new replicas. `None`: moves are not
+    /// delayed.
     earlier: Option<Arc<BTreeSet<NodeId>>>,
 }
 

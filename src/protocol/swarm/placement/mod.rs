@@ -69,10 +69,10 @@ pub struct RememberedMember {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberNotes {
     pub(super) names: Vec<(NodeId, NodeName)>,
-    /// Whether this node has never been ready in its swarm.
+    /// Whether this node is still joining its swarm: it has never been ready to serve there.
     pub is_joining: bool,
-    /// The members that were replaced while they were away. They are saved in a file of their own, because released
-    /// versions read the file with the other fields.
+    /// The members whose replicas were replaced while they were away. They are saved in a separate file from the rest
+    /// of this struct, because released versions of Roundtable must still be able to read that other file.
     #[serde(skip)]
     pub past: PastMembers,
 }
@@ -96,7 +96,8 @@ pub(super) struct ReplicaPlacement {
     level: Level,
     /// Whether members or hosts may have changed since the ring was built.
     is_stale: bool,
-    /// In a large swarm, the ring is not rebuilt before this time.
+    /// In a large swarm, the earliest time at which this node rebuilds the ring after the members have changed. This
+    /// limits how often it does that work.
     next_build: Timestamp,
     /// When this node next compares the replicas of its Raft groups with the ring.
     reconcile_at: Timestamp,
@@ -104,10 +105,11 @@ pub(super) struct ReplicaPlacement {
     built_at: Timestamp,
     /// When the next dead member loses its position on the ring.
     next_expiry: Timestamp,
-    /// For each partition, this node's last attempt to transfer the leadership. An entry is dropped when the link with
-    /// the receiver breaks.
+    /// For each partition, this node's last attempt to transfer its leadership to another voter. An entry is dropped
+    /// when the link with that voter breaks.
     transferred: VecMap<PartitionId, LeadTransfer>,
-    /// Whether the node has reported that the data on its disk needs members in memory for a quorum.
+    /// Whether this node has already warned that it stores data on disk while at least half of the members with data
+    /// are in memory. Its partitions then need members in memory for a quorum.
     depends_on_memory: bool,
 }
 

@@ -36,7 +36,8 @@ pub(crate) struct GroupView {
     pub(crate) leaving: Vec<NodeId>,
     /// The learners that may fail together with the leader, because they are on its machine or in its zone.
     pub(crate) beside: Vec<NodeId>,
-    /// The learners that stay in the group even if the ring doesn't want a replica on their nodes.
+    /// The learners that stay in the Raft group even if the ring doesn't want a replica on their nodes, such as a
+    /// stopped voter that is expected to return.
     pub(crate) kept: Vec<NodeId>,
 }
 

@@ -36,10 +36,11 @@ pub enum TakesData {
 pub(crate) struct Undecided {
     /// The weight that the node takes if it decides to hold data.
     weight: u32,
-    /// The members that the node has asked whether they store data on disk, each with its response if that has arrived.
-    /// The node must ask because binaries of level 1 don't announce their host.
+    /// The members that this joining node has asked whether they store data on disk, each with its response if that has
+    /// arrived. The node must ask because binaries of protocol level 1 don't announce whether they do.
     asked: VecMap<NodeId, Option<bool>>,
-    /// When the node stops waiting for the members' responses. `None`: it doesn't know the members yet.
+    /// When this joining node stops waiting for the members to say whether they store data on disk. `None`: it doesn't
+    /// know the members yet.
     pub(crate) waits_until: Option<Timestamp>,
 }
 

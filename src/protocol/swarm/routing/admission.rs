@@ -25,7 +25,8 @@ const TARGET: Duration = Duration::from_millis(100);
 /// A report shows the delays and refusals of the last period of this length, and of the current one.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// What identifies all attempts of one write: the partition, the write's size and its id.
+/// The key by which a node recognises the retries of a write: the partition's range of key hashes, the write's size and
+/// its id.
 type WriteKey = (Span, usize, WriteId);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -207,7 +208,8 @@ impl WriteAdmission {
 #[derive(Debug, Default)]
 struct LoadMeter {
     totals: NodeLoad,
-    /// The measurements of the last two periods of time, indexed by whether the period's number is even or odd.
+    /// How long writes waited for admission, and how many were refused, in the current and the previous period of 2 s.
+    /// Periods are numbered: an even one is at index 0, and an odd one at index 1.
     periods: [Period; 2],
 }
 

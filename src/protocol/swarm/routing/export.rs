@@ -30,9 +30,10 @@ const MAX_FETCHED: usize = 64;
 
 #[derive(Debug)]
 struct Export {
-    /// The part of the partition's state that the client has not fetched yet.
+    /// The part of the exported partition's state that the client has not fetched yet.
     rest: Frozen,
-    /// The piece that was sent last, kept in case the response is lost. `offset` is where it begins in the export.
+    /// The piece of the exported partition that was last sent to the client. It is kept in case the response is lost
+    /// and the client asks again. The next field, `offset`, is the piece's position in the export, in bytes.
     piece: Vec<u8>,
     offset: u64,
     /// The size of the partition's state in bytes. The export may need that much memory, because all keys may change
@@ -45,13 +46,15 @@ struct Export {
 #[derive(Debug)]
 pub(crate) struct Exports {
     kept: BTreeMap<u64, Export>,
-    /// The bytes that are reserved for exports that are not created yet, by request id.
+    /// The memory in bytes that is reserved for each export of a partition that a client has requested, but that is not
+    /// created yet. The key is the id of the request.
     reserved: BTreeMap<u64, usize>,
     // Invariant: (t, e) is in `due` exactly when kept[e].dropped_at == t.
     due: BTreeSet<(Timestamp, u64)>,
     // Invariant: bytes == sum over `kept` of bytes and over `reserved`.
     bytes: usize,
-    /// The ids and lengths of the last exports that were completely fetched, for clients that ask for the end again.
+    /// The last exports of partitions that clients have fetched completely, each as its id and its length in bytes.
+    /// They let the node tell a client again that its export has ended, if the first response was lost.
     fetched: VecDeque<(u64, u64)>,
     next: u64,
     most_bytes: usize,

@@ -36,20 +36,25 @@ const OWN_TAG: u64 = 1 << 63;
 /// and confirmations between each transaction's *home* partition, which decides, and the other participants.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// The partitions that have transactions which are undecided, or which not all participants have confirmed.
+    /// The partitions that this node leads and that have unfinished transactions, each with its progress in sending the
+    /// decisions. A transaction is unfinished until it is decided and all participating partitions have confirmed its
+    /// commit.
     open: VecMap<PartitionId, TransactionProgress>,
-    /// The partitions that may have prepared or decided a transaction since this node last sent notices.
+    /// The partitions that this node leads and that may have prepared or decided a transaction since this node last
+    /// sent its decisions to the other participating partitions.
     changed: BTreeSet<PartitionId>,
-    /// The decisions about transactions that this node has yet to propose, by the participating partition whose log
-    /// gets them.
+    /// The decisions to commit or abort transactions that this node has received, grouped by the partition that must
+    /// apply them. This node has yet to propose them to that partition's log.
     decided: VecMap<PartitionId, Vec<Decision>>,
-    /// The participants' confirmations of commits that this node has yet to propose, by the transaction's home
-    /// partition.
+    /// The confirmations that partitions have applied the commit of a transaction, grouped by the transaction's home
+    /// partition. Each is a transaction and the confirming partition. This node has yet to propose them to the home
+    /// partition's log.
     confirmed: VecMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
-    /// When to propose the confirmations in `confirmed`. `None`: there are none.
+    /// When this node next proposes log entries that record which partitions have confirmed the commits of
+    /// transactions. Confirmations wait briefly, so that several share one entry. `None`: no confirmation is waiting.
     settle_at: Option<Timestamp>,
-    /// The requests for a decision that this node has yet to propose: each is a transaction, and the participating
-    /// partition that asks about it.
+    /// The received questions whether a transaction commits: each is a transaction, and the participating partition
+    /// that asks. This node has yet to propose them to the log of the transaction's home partition.
     asked: Vec<(TransactionId, PartitionId)>,
     /// The log entries that this node has proposed for transactions, by request id, each with what to do when its
     /// outcome arrives.
@@ -61,23 +66,26 @@ pub(crate) struct Transactions {
 /// the locks that transactions take on keys, are ordered by one sequence of versions.
 #[derive(Debug)]
 struct TransactionProgress {
-    /// The version of the last commit that this leader has sent to the participants.
+    /// The version of the last transaction commit that the partition's leader has announced to the other partitions
+    /// that take part in the transaction.
     told: Version,
-    /// The partition's latest version when the leader last repeated its notices. An unfinished transaction up to this
-    /// version has waited for [`REPEAT_INTERVAL`] by the next repetition.
+    /// The partition's latest version when its leader last repeated the messages about unfinished transactions. The
+    /// next repetition covers only the transactions up to this version, because they will have waited for
+    /// [`REPEAT_INTERVAL`] by then.
     waiting_since: Version,
     repeat_at: Timestamp,
 }
 
 #[derive(Debug)]
 enum Proposed {
-    /// The proposal applies decisions in a participating partition. Once it is applied, confirm these commits to their
-    /// home partitions.
+    /// A log entry that applies the decisions about transactions in a partition that takes part in them. Once the entry
+    /// is applied, this node confirms each committed transaction to its home partition.
     Decisions { participant: PartitionId, commits: Vec<TransactionId> },
-    /// The proposal asks the home partition for its decision about a transaction. Once it is applied, send the decision
-    /// to the participant `from`.
+    /// A log entry that asks a transaction's home partition whether the transaction commits. Once the entry is applied,
+    /// this node sends the decision to `from`, the participating partition that has asked.
     Inquiry { id: TransactionId, from: PartitionId },
-    /// The proposal's outcome needs no further message.
+    /// A log entry that only updates a partition's records of its transactions, for example with the confirmations of a
+    /// commit. Once it is applied, no other partition has to be told.
     Settlement,
 }
 

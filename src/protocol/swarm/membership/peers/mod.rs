@@ -62,30 +62,32 @@ type PoorLinks = Vec<(NodeId, LinkQuality)>;
 pub(crate) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
-    /// The recent sync times of this node's disk, which are compared when leaders are chosen. None are recorded until
-    /// the swarm's level allows that comparison.
+    /// How long this node's recent syncs to disk took. A leader with a much slower disk than the other voters hands
+    /// over its leadership. No times are recorded here until the swarm's protocol level supports that rule.
     syncs: SyncTimes,
-    /// The recent sync times of this node's disk, recorded at every level of the swarm. They are used to estimate how
-    /// long a commit takes.
+    /// How long this node's recent syncs to disk took, recorded whatever the swarm's protocol level is. The times are
+    /// used to estimate how long a commit takes.
     all_syncs: SyncTimes,
-    /// The nodes that share a partition with this node, each with the least time between two pings of it while its link
-    /// has no trouble.
+    /// The nodes that share a partition with this node. Each has the minimum interval at which this node pings it while
+    /// their link works well.
     replica_nodes: VecMap<NodeId, Duration>,
-    /// The sum of the configuration numbers of this node's Raft groups, which shows when any group's replicas change.
-    /// `settled_beats` counts the heartbeats since the last change.
+    /// The sum of the configuration numbers of this node's Raft groups. It changes whenever the replicas of any group
+    /// change. The next field, `settled_beats`, counts the heartbeats since the last change.
     configs: u64,
     settled_beats: usize,
     /// The distinct sets of voters of the Raft groups that this node leads.
     led_voters: BTreeSet<Vec<NodeId>>,
-    /// Whether the next heartbeat pings all nodes that share a partition with this node, even if no ping is due.
+    /// Whether this node pings all nodes that share a partition with it at its next Raft heartbeat, even if no ping is
+    /// due. It is set when writes wait, because a round trip may have become longer.
     pings_soon: bool,
     /// This node's unsteady or slow links, as it reports them in its pings. The node also chooses leaders by this list,
     /// so that all nodes decide from the same data.
     poor_links: PoorLinks,
-    /// Whether a link has become unsteady or steady since [`Peers::take_change`].
+    /// Whether the leaders of partitions should be chosen again, because a link has become unreliable or reliable, or a
+    /// sync to this node's disk was slow. [`Peers::take_change`] resets it.
     has_changed: bool,
-    /// When a slow link would finish sending everything that this node has replicated so far. If that is far ahead, the
-    /// node counts as busy, and tolerates later responses to pings.
+    /// An estimate of when a slow link would finish sending all the Raft messages that this node has sent so far. If
+    /// that time is far ahead, this node counts as busy, and allows its peers more time to respond to pings.
     drained_at: Timestamp,
     busy_until: Timestamp,
     unsent: Vec<(NodeId, Ping)>,
@@ -112,8 +114,9 @@ struct PeerLink {
     dialled: Option<(Timestamp, bool)>,
     /// The peer's own unsteady or slow links, as its last ping reported them.
     poor_links: PoorLinks,
-    /// Whether this node last told the network layer to send heartbeats on the link. `None`: it has not told it yet.
-    /// See [`Peers::watch`].
+    /// Whether this node last told the network layer to send heartbeats on the link with the peer, so that the link
+    /// closes soon after the peer falls silent. `None`: the network layer has not been told either way. See
+    /// [`Peers::watch`].
     is_watched: Option<bool>,
 }
 
