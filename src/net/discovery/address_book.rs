@@ -88,15 +88,15 @@ pub(crate) enum DialTarget {
 /// Why a dial failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DialFailure {
-    /// The node is busy, or the connection broke: retry soon.
+    /// The dialled node is too busy to accept a link, or the connection broke. The dial should be retried soon.
     Unreachable,
-    /// No process accepted the connection.
+    /// No process accepted a connection at the dialled addresses.
     NoAnswer,
-    /// The process that responded doesn't belong to this swarm. If the node is known only from discovery, it probably
-    /// never will.
+    /// The process that responded to the dial doesn't belong to this swarm. If only discovery has found it, and neither
+    /// a user nor the swarm has named it, it will probably never join.
     Stranger,
-    /// The process that responded doesn't belong to this swarm, and the cause is certain: it doesn't accept this
-    /// process's secret.
+    /// The process that responded to the dial doesn't accept this process's secret, so it certainly doesn't belong to
+    /// this swarm.
     Rejected,
 }
 
@@ -111,14 +111,16 @@ impl DialFailure {
 pub(crate) struct PeerCounts {
     /// The number of members with which this process has a link.
     pub(crate) linked: usize,
-    /// The number of discovered nodes without a link, such as nodes of other swarms.
+    /// The number of nodes that multicast DNS has found and with which this process has no link, such as nodes of other
+    /// swarms.
     pub(crate) strangers: usize,
-    /// Whether the dials of any member fail with which this process should always have a link.
+    /// Whether this process is failing to dial at least one member with which it should always have a link.
     pub(crate) misses_member: bool,
     /// The number of members that multicast DNS has found, plus one for this node. The other members may be on another
     /// network, or use no multicast.
     pub(crate) nearby: usize,
-    /// How many of the `nearby` members have a smaller id than this node.
+    /// How many of the members that multicast DNS has found have a smaller id than this node. The members take turns to
+    /// send multicast queries, and this number decides which turn is this node's.
     pub(crate) rank: usize,
 }
 
@@ -126,34 +128,38 @@ pub(crate) struct PeerCounts {
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct DialRequest {
-    /// Whether the target is dialled whenever it has no link, until the request is withdrawn.
+    /// Whether this process always wants a link with the node or address, and so dials it whenever there is none. This
+    /// lasts until the dial request is withdrawn.
     kept: bool,
     /// If the target is an address, the node that last responded there.
     last_node: Option<NodeId>,
-    /// If the target is an address, the host name that resolved to it. `None`: a user gave the address itself.
+    /// If the dialled address comes from resolving a host name that a user gave, that host name. `None`: no host name
+    /// is involved.
     name: Option<Multiaddr>,
-    /// Since when a caller has been waiting for a link with the node.
+    /// Since when this process has been waiting for a link with the node, because a request needs one.
     wanted_since: Option<Instant>,
-    /// Until when the node is dialled because a caller has requested a link with it.
+    /// Until when this process keeps dialling the node because a request needs a link with it.
     wanted_until: Option<Instant>,
     /// The target's addresses, as a user gave them or the swarm announced them.
     addresses: Vec<Multiaddr>,
-    /// The node's addresses that multicast DNS has found.
+    /// The addresses that multicast DNS has found for the node to dial.
     hints: BTreeSet<Multiaddr>,
-    /// Whether the swarm has forgotten the node. The addresses from multicast DNS are then dropped at the next failed
-    /// dial.
+    /// Whether the swarm has forgotten the dialled node, which was a member. If so, the addresses that multicast DNS
+    /// has found for that node are dropped at the next failed dial.
     is_forgotten: bool,
     /// The number of failed dials in a row.
     failures: u32,
     /// When the current series of failed dials began.
     failing_since: Option<Instant>,
-    /// The times of the first and the last failure in the current series of [`DialFailure::Rejected`].
+    /// If the latest dials all failed because the other end doesn't accept this process's secret
+    /// ([`DialFailure::Rejected`]), the times of the first and the last of those failures.
     rejected: Option<(Instant, Instant)>,
-    /// Whether a dial has shown that the target is a member, belongs to another swarm, or doesn't respond. A dial shows
-    /// nothing if it breaks, or if the target dials this process at the same time.
+    /// Whether a dial has shown what is at the dialled node or address: a member, a node of another swarm, or nothing
+    /// that responds. A dial shows nothing if its connection breaks, or if the other end dials this process at the same
+    /// time.
     is_tried: bool,
-    /// Whether there is no need to report the target to the user as unreachable, because it has ever accepted a
-    /// connection or been linked, or was reported already.
+    /// Whether the user needs no warning that the dialled node is unreachable. That is the case once the node has
+    /// accepted a connection or been linked, or once the warning was given.
     needs_no_report: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
@@ -164,8 +170,8 @@ struct DialRequest {
 #[derive(Debug, Clone, Copy)]
 struct Dialling {
     since: Instant,
-    /// How long after its start the dial stops counting towards the limit of dials in flight. The dial itself
-    /// continues.
+    /// How long after its start this dial stops counting towards the limit on concurrent dials, so that a slow dial
+    /// doesn't block others. The dial itself continues.
     soft_timeout: Duration,
 }
 
@@ -191,7 +197,8 @@ pub(crate) struct AddressBook {
     linked: BTreeSet<NodeId>,
     /// The members of a large swarm that are dialled only when a request needs them, each with its addresses.
     spare: BTreeMap<NodeId, Vec<Multiaddr>>,
-    /// Whether the addresses that a user gave are dialled only while no member is linked. This is true for a client.
+    /// Whether one link with any member is enough, so that the addresses that a user gave are dialled only while this
+    /// process has no link. This is true for a client.
     one_is_enough: bool,
     /// The number of discovered nodes that were reported to the user as unreachable.
     unreached: usize,

@@ -60,10 +60,11 @@ const TURN: Duration = Duration::from_secs(50);
 pub(crate) struct QuerySchedule {
     /// Whether the dials of any member were failing at the last check. A change restarts the backoff between queries.
     misses_member: bool,
-    /// Since when the node has been missing members, and when it sends its next query. `None`: it misses none.
+    /// While this node misses a member or has too few links: since when that has been so, and when it sends its next
+    /// multicast DNS query. `None`: it misses no member and has enough links.
     schedule: Option<(Instant, Instant)>,
-    /// The number of the current turn, a period in which one member of the swarm sends a query, and when that turn
-    /// ends.
+    /// The number of the current *turn*, and the time at which it ends. The members of a swarm take turns to send a
+    /// multicast DNS query, and the wall clock numbers the turns.
     turn: Option<(u128, Instant)>,
 }
 

@@ -12,11 +12,13 @@ pub(super) struct Redial {
     /// The addresses that a user gave and at which the node has responded before. They are dialled too, because no
     /// other address leads to a node behind a tunnel.
     pub(super) also_at: Vec<Multiaddr>,
-    /// Whether the new dial has started.
+    /// Whether this process has started to dial the node again, in order to check whether that node still runs.
     pub(super) has_begun: bool,
-    /// The addresses that have accepted a connection, and whose handshake has not ended.
+    /// The dialled node's addresses at which a process has accepted a connection, and the handshake is still in
+    /// progress.
     handshakes: BTreeSet<Multiaddr>,
-    /// Whether a process has accepted a connection, and its handshake has not ruled out that it is the dialled node.
+    /// Whether the dialled node may still be running: a process has accepted a connection at one of its addresses, and
+    /// the handshake has not shown that process to be a different one.
     has_responded: bool,
 }
 

@@ -101,14 +101,14 @@ pub struct Registration {
     pub addresses: Vec<String>,
     /// The swarm's secret as text. `None`: the swarm is open, and has no secret.
     pub secret: Option<Hidden<String>>,
-    /// Whether the secret was generated rather than given by the user. Either this node generated it in this run, or
-    /// the node on this machine from which this node took it did.
+    /// Whether the swarm's secret was generated rather than given by the user. This node has either generated the
+    /// secret since its last start, or copied it from a node on this machine that generated it.
     #[serde(default)]
     pub is_secret_made_up: bool,
     /// How far the node has got in finding or creating its swarm.
     #[serde(default)]
     pub stage: RegisteredStage,
-    /// Whether the user told the node to join its swarm, at this start or an earlier one.
+    /// Whether the user has explicitly told the node which swarm to join, at this start or an earlier one.
     #[serde(default)]
     pub is_invited: bool,
     /// Whether the node has the weight 0, or is an application's node in memory. `roundtable up` ignores these
@@ -130,14 +130,14 @@ pub struct Registration {
 /// How far a node has got in finding or creating its swarm.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegisteredStage {
-    /// The node is looking for the swarm, and will not create it.
+    /// The node is looking for an existing swarm with its name, and will not create one.
     Looking,
     /// The node will create the swarm, unless it finds one on another machine.
     Creating,
     /// The node is a member of the swarm with this id.
     Member(SwarmId),
-    /// The node runs the preview release, which speaks version 6 of the wire protocol and writes no stage. It may be in
-    /// a swarm, so no other node on this machine creates a second one.
+    /// The node runs Roundtable's preview release (version 6 of the wire protocol), which doesn't record whether it has
+    /// found a swarm. It may be in one, so no other node on this machine creates a second swarm.
     #[default]
     Protocol6,
 }
@@ -196,11 +196,13 @@ impl Registration {
 /// after the secret is rotated.
 #[derive(Debug)]
 pub struct LocalSecret {
-    /// The runtime directory in which the nodes register.
+    /// The directory in which this user's nodes on this machine each keep a file with their swarm's name, their
+    /// addresses and the secret.
     pub rendezvous: Rendezvous,
     /// The name of the swarm.
     pub swarm: String,
-    /// The secret with which the client connected.
+    /// The secret with which the client first connected to its swarm, before any rotation. It identifies that swarm's
+    /// nodes among the nodes on this machine.
     pub first: Secret,
 }
 
@@ -246,9 +248,11 @@ fn later_members<'a>(
 /// member on this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SameNameSwarms<'a> {
-    /// The swarm whose secret was generated, and one of its members.
+    /// Of two swarms with the same name that can't connect, the one that has generated its own secret: its id, and the
+    /// registration file of one of its members.
     pub made_up: (SwarmId, &'a Registration),
-    /// The other swarm, and one of its members.
+    /// The id of the second of two swarms with the same name that can't connect, and the registration file of one of
+    /// its members. The first swarm is one that has generated its own secret.
     pub other: (SwarmId, &'a Registration),
 }
 
