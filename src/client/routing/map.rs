@@ -50,7 +50,8 @@ pub struct Map {
     /// How far the swarm has got in doubling its partitions.
     pub growth: Growth,
     division: Division,
-    /// The partitions that the client knows to be split, although the view still lists them as whole.
+    /// The partitions that the client knows to be split in two, although its view of the swarm still lists them as
+    /// whole.
     pub(crate) split: BTreeSet<Span>,
 }
 

@@ -60,13 +60,14 @@ pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    /// The swarms that the client's tickets name. Until the client has its first view, it may enter only these swarms
-    /// or their successors.
+    /// The swarms that the client's tickets name. Until the client has its first view, it may use only these swarms,
+    /// their restored copies, or swarms that they have dissolved into.
     wanted: BTreeSet<SwarmId>,
-    /// The last swarm that responded instead of the tickets' swarms, and is not a successor of any of them.
+    /// The last swarm that responded to this new client, but that its tickets don't allow: it is not a swarm that the
+    /// tickets name, nor a restored copy of one, nor a swarm that one has dissolved into.
     stranger: Option<SwarmId>,
-    /// Since when the only swarm that responds has been another swarm than the client's own, to which the client has
-    /// not moved.
+    /// Since when only a different swarm with the same name has been responding, instead of the client's own swarm.
+    /// `None`: that is not the case, or the client has moved to that swarm.
     replaced_at: Option<Timestamp>,
     /// The check whether all members of the client's own swarm are unreachable. It runs while a restored copy of that
     /// swarm responds.

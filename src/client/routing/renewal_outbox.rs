@@ -23,7 +23,8 @@ pub(crate) struct RenewalOutbox {
     filled: Notify,
 }
 
-/// One lock renewal in the outbox, and the channel for its response.
+/// A request to renew one lock, which waits to be sent in one message with other renewals for the same node. It
+/// includes the channel for its response.
 #[derive(Debug)]
 struct WaitingRequest {
     to: NodeId,

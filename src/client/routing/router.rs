@@ -84,8 +84,8 @@ struct RouteCache {
     requested_at: Option<Timestamp>,
     /// The shortest time that a request for a view has taken.
     view_latency: Option<Duration>,
-    /// Whether a response was so slow that the leader may have changed. The next call then requests a new view, while
-    /// other calls continue with the cached one.
+    /// Whether a response was so slow that a partition's leader may have changed. If so, the client's next operation
+    /// requests a new view of the swarm, while the other operations continue with the cached view.
     needs_refresh: bool,
     /// The number of requests that the client had to send through another node for lack of a link with the leader, and
     /// when the count began. It restarts every second.
@@ -136,8 +136,9 @@ impl RouteCache {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Relation {
     Member,
-    /// The node is a member only in an earlier view. It may still be one, because a restarted node doesn't remember the
-    /// members without data, and omits them from its view.
+    /// The node is listed as a member in an earlier view of the swarm, but not in the client's current view. It may
+    /// still be a member: a view from a restarted node omits the members without data, which that node doesn't
+    /// remember.
     EarlierMember,
     Stranger,
 }

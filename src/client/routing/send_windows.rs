@@ -38,7 +38,7 @@ const MAX_WRITES: usize = 3072;
 /// Once there are this many queues, one for each node, the idle ones are dropped whenever a new one is added.
 const MAX_IDLE_QUEUES: usize = 256;
 
-/// The writes that wait for, or are in flight to, one node, and that node's recent response times.
+/// The writes that this process has queued for one node or has in flight to it, and that node's recent response times.
 struct NodeQueue {
     writes: WriteQueue<oneshot::Sender<Pass>>,
     latencies: ResponseTimes,
@@ -49,8 +49,9 @@ struct NodeQueue {
 #[derive(Debug, Default, Clone, Copy)]
 struct ResponseTimes {
     round_began: Timestamp,
-    /// The last three rounds that have ended, the latest first. Each has its start, and the longest response time of a
-    /// write that was sent during it.
+    /// The response times of one node in the last three *rounds* that have ended, the latest first. A round is a period
+    /// of about one round trip. Each entry has the round's start, and the longest response time of a write that was
+    /// sent during the round.
     rounds: [(Timestamp, Duration); 3],
     /// Whether the last finished write to the node got a response. `None`: no write has finished yet.
     is_responding: Option<bool>,
@@ -82,7 +83,8 @@ pub struct SendWindows {
     queues: Mutex<VecMap<NodeId, NodeQueue>>,
     limits: QueueLimits,
     clock: Clock,
-    /// A callback that runs for each write that the sender itself refuses as overloaded, without sending it.
+    /// A callback that runs whenever this process fails a write as overloaded from its own queue, without sending the
+    /// write to a node.
     pub(crate) on_refusal: Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>,
 }
 

@@ -27,8 +27,8 @@ use roundtable_state_machine::{MAX_REMEMBERED, Origin};
 pub(crate) struct Session {
     id: SessionId,
     windows: Mutex<VecMap<PartitionId, Window>>,
-    /// Wakes the writes that wait for a sequence number, when a partition's limit on unfinished writes allows another
-    /// one.
+    /// Wakes the writes that wait for a sequence number. A session may have only a limited number of unfinished writes
+    /// in each partition, so a new write may have to wait until an earlier one finishes.
     settled: Notify,
 }
 
@@ -107,8 +107,9 @@ impl Session {
     }
 }
 
-/// The sequence number of a write that the client may still retry. Dropping this value *settles* the write, whether it
-/// has succeeded, failed or was cancelled: the partition may then forget its reply.
+/// The sequence number of a write that the client may still retry. Dropping this value marks the write as finished,
+/// whether it has succeeded, failed or was cancelled. The partition may then forget the reply that it has kept for
+/// retries.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     session: Arc<Session>,

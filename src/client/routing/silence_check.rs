@@ -44,7 +44,8 @@ pub(super) struct SilenceCheck {
 #[derive(Debug, Default)]
 struct State {
     asked_at: Timestamp,
-    /// When the task last checked its dials, if no member had responded for long enough by then.
+    /// When the background task last confirmed that all members of the client's swarm are unreachable: none has
+    /// responded for 5 s since all were dialled again. `None`: the latest check did not confirm that.
     silent_at: Option<Timestamp>,
     has_warned: bool,
 }

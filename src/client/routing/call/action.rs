@@ -24,7 +24,7 @@ pub(crate) enum Action {
     Wait { target: Target, state: WaitState },
 }
 
-/// The partition that a read or a wait goes to.
+/// How the partition is chosen for a read, or for a long poll that waits for a change.
 #[derive(Clone, Copy)]
 pub(crate) enum Target {
     /// The partition that has the request's key. If that partition splits, the call moves to the half that has the key.
@@ -90,8 +90,8 @@ impl Action {
 /// count towards its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bulk {
-    /// A read of one page. Once the node has begun to send the response, the transfer may continue beyond the call's
-    /// deadline.
+    /// A read of one page of a bulk transfer, such as a listing. Once the node has begun to send the response, the page
+    /// may keep arriving after the call's deadline.
     Page,
     /// A write of a batch of keys. It yields to the writes of other clients, and has a longer timeout before it is
     /// retried.

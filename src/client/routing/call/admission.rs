@@ -71,7 +71,7 @@ impl Lanes {
     }
 }
 
-/// The bytes that one write has reserved of the client's budget for writes that are sent without queueing. Dropping
+/// The bytes that one write has reserved from the client's limit on the writes that are sent without queueing. Dropping
 /// this value frees them.
 pub(super) struct DirectShare<'a> {
     used: &'a AtomicUsize,

@@ -64,8 +64,8 @@ pub(crate) struct Call<'a> {
     retries: Retries,
 
     // Where the next attempt goes.
-    /// The partition that a write of several keys or lock claims must go to. If that partition splits, the write fails,
-    /// because its keys may then be in different halves.
+    /// If the call writes several keys or lock claims at once, the partition that has them all. If that partition
+    /// splits, the write fails, because the keys may then be in different halves.
     pinned_to: Option<PartitionRef>,
     /// The swarm to which the last attempt was sent.
     swarm: Option<SwarmId>,
@@ -76,20 +76,23 @@ pub(crate) struct Call<'a> {
     outage: Outage,
 
     // What only a write has.
-    /// The write's sequence number, from its first attempt on.
+    /// If the call is a write, its sequence number, by which the partition recognises a retry. It is set from the first
+    /// attempt on.
     in_flight: Option<InFlight>,
     lane: Lane<'a>,
-    /// Whether a spawned task polls the call, rather than the application. Only then may other writes wait for this
-    /// call, because an application may stop polling a future.
+    /// Whether a spawned task polls this call's future, rather than the application. Only then may the call hold
+    /// anything that other writes wait for, because an application may stop polling a future.
     is_in_task: bool,
     /// Whether an attempt is in flight.
     is_sending: bool,
-    /// Whether a bulk write gets a new deadline when it next leaves the client's queue. That happens the first time,
-    /// and after each refusal as overloaded.
+    /// Whether this call, if it is a write of a bulk transfer such as a restore, gets a new deadline when it next
+    /// leaves the client's queue of writes. It gets one the first time, and again after each time that it is refused as
+    /// overloaded.
     may_renew_deadline: bool,
     /// When the call last found its key locked by another client, or when the call began if that has not happened.
     key_locked_at: Timestamp,
-    /// If the call renews a lock, the outbox that sends its first attempt in one message with other renewals.
+    /// If the call renews a lock, the queue in which its first attempt waits, to be sent in one message with other
+    /// renewals for the same node.
     outbox: Option<&'a RenewalOutbox>,
 }
 
@@ -97,7 +100,7 @@ pub(crate) struct Call<'a> {
 enum NextStep {
     Done(CallOutcome),
     Fail(Error),
-    /// Retry at once, at a node that this round has not tried yet.
+    /// Retry at once, at a node that the call has not tried since its last backoff.
     OtherNode,
     /// Retry at once, because the partition or its leader has changed.
     Reroute,

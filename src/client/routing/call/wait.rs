@@ -91,10 +91,11 @@ impl<'a> Wait<'a> {
 /// The state of a long poll: the change that it waits for, and whether a leader has responded yet.
 pub(crate) struct WaitState {
     pub(super) watch: Watch,
-    /// If set, the call sends one long poll of this length and then ends. `None`: it repeats the poll until its
-    /// deadline.
+    /// If set, the call sends a single long poll that lasts at most this long, and then ends. `None`: the call repeats
+    /// its long poll until its deadline.
     only_slice: Option<Duration>,
-    /// Whether a leader has responded that nothing has changed yet.
+    /// Whether a partition's leader has responded to this long poll at least once, saying that nothing has changed yet.
+    /// If so, reaching the deadline is not a failure.
     has_response: bool,
 }
 
