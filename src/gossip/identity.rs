@@ -153,8 +153,8 @@ impl Fingerprint {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) identity: Identity,
-    /// SWIM's own incarnation number. The member increases this number to refute a suspicion without changing its
-    /// identity.
+    /// The number that the member increases to refute a suspicion. SWIM calls it the incarnation, but in this crate an
+    /// incarnation is a version of the member's addresses, weight and status.
     pub(super) refutation: u16,
     pub(super) swim_state: SwimState,
     /// If the member is dead or has left, for how many more milliseconds the receiver should remember the member.

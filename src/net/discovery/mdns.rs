@@ -48,15 +48,14 @@ const TURN: Duration = Duration::from_secs(50);
 
 /// Decides when a node sends its next multicast DNS query.
 ///
-/// Wi-Fi loses multicast, and libp2p stops its queries once any process has responded. So a node repeats the query,
-/// with backoff, while it misses a member or has too few members to survive a failure.
+/// Wi-Fi drops multicast packets, and libp2p stops its queries once any process has responded. So a node repeats the
+/// query, with backoff, while it has lost contact with a member, or has too few members to survive a failure.
 ///
-/// A complete swarm misses no member, but a second swarm of the same name may have formed behind a switch that was off.
-/// So its members take turns to send a query: the wall clock numbers the turns, and the order of the members' ids says
-/// whose turn it is. If the clocks disagree, there are as many queries, but at uneven intervals. Members that have just
-/// lost multicast keep their turns, although their queries reach nobody. Two swarms may then take up to five minutes to
-/// meet.
-#[derive(Debug, Default)]
+/// A swarm may be complete while a second swarm of the same name has formed behind a switch that was off. So its
+/// members take turns to send a query: the wall clock numbers the turns, and the order of the members' ids says whose
+/// turn it is. If the clocks disagree, there are as many queries, but at uneven intervals. A member whose multicast has
+/// just stopped working keeps its turn, although its queries reach nobody. Two swarms may then take up to five minutes
+/// to meet. #[derive(Debug, Default)]
 pub(crate) struct QuerySchedule {
     /// Whether the dials of any member were failing at the last check. A change restarts the backoff between queries.
     misses_member: bool,

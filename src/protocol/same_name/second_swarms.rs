@@ -3,7 +3,7 @@
 //!
 //! The swarm with more members *prevails*, so its nodes stay ready. Age only breaks a tie, because a machine that boots
 //! with a new disk often has a wrong clock, and must not take a whole swarm out of its load balancer. A node that is
-//! cut off from its swarm reports no members to a restored copy of that swarm: see `copies`.
+//! cut off from its swarm tells a restored copy of that swarm that it has zero members, so the copy prevails (`copies`).
 //!
 //! A swarm also refuses writes and locks if both age and size are against it: it is younger than the other swarm, and
 //! no larger.

@@ -142,7 +142,7 @@ pub struct Leaving {
     /// The number of replicas and dataset blocks that this leaving node still held when it last reported its progress,
     /// in a `Draining` event.
     pub(crate) reported: usize,
-    /// Since when none of the remaining data can be handed over.
+    /// The time since which no other member has been able to take any of this node's remaining data.
     pub(crate) stuck_since: Option<Timestamp>,
     /// Whether any pool of shards still uses this node. Pools are moved away last, when the leave can no longer fail.
     pub has_pools: bool,

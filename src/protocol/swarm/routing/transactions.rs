@@ -78,8 +78,8 @@ struct TransactionProgress {
 
 #[derive(Debug)]
 enum Proposed {
-    /// A log entry that applies the decisions about transactions in a partition that takes part in them. Once the entry
-    /// is applied, this node confirms each committed transaction to its home partition.
+    /// A log entry that tells the partition `participant` which of its transactions have committed or aborted. Once the
+    /// entry is applied, this node confirms each commit to the transaction's home partition.
     Decisions { participant: PartitionId, commits: Vec<TransactionId> },
     /// A log entry that asks a transaction's home partition whether the transaction commits. Once the entry is applied,
     /// this node sends the decision to `from`, the participating partition that has asked.

@@ -1,5 +1,6 @@
-//! Keeps the measurements by which leaders are chosen: the stalls and breaks of the link with a peer, that link's
-//! round-trip times, and the sync times of this node's disk.
+//! Keeps the measurements by which leaders are chosen. For the link with a peer, these are its round-trip times, its
+//! breaks, and its *stalls*, in which a ping gets its response much later than usual. For this node's disk, they are the
+//! sync times.
 
 use std::collections::VecDeque;
 use std::time::Duration;
