@@ -45,7 +45,7 @@ impl Level {
 
     /// The lowest level that this binary serves at. It has no link below it, and raises a swarm that is below it.
     #[doc(hidden)]
-    pub const FLOOR: Self = Self::SIX;
+    pub const FLOOR: Self = Self::SEVEN;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {
@@ -149,5 +149,5 @@ impl fmt::Display for Level {
 pub const UNFINISHED: &str = "this needs a newer level than the swarm has: start the new program on every node, \
                                      then run `roundtable upgrade finish`";
 /// Why a request has waited in vain for its swarm to reach the floor.
-pub const BELOW_FLOOR: &str = "the swarm is below level 6: start this version on a majority of its nodes, or run \
-                               `roundtable upgrade finish` with version 0.1.10";
+pub const BELOW_FLOOR: &str =
+    "the swarm is below level 7: upgrade its nodes to this version, or run `roundtable upgrade finish`";

@@ -13,10 +13,11 @@ use super::*;
 use crate::Rpc;
 use crate::discovery::address_book::AddressBook;
 use roundtable_core::access::Secret;
-use roundtable_core::id::NodeId;
+use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
-use roundtable_wire::{PROTOCOL_VERSION, Refusal, Response, RpcError};
+use roundtable_state_machine::{Operation, Origin};
+use roundtable_wire::{PROTOCOL_VERSION, Refusal, Request, Response, RpcError};
 
 /// Time limit for everything that must happen. Only a failing test waits that long.
 const SOON: Duration = Duration::from_secs(120);
@@ -343,9 +344,13 @@ async fn a_client_learns_why_it_is_refused() {
     }
 }
 
+/// The level of a later release.
+const NEXT_LEVEL: Level = Level(Level::LATEST.get() + 1);
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_it() {
-    let (mut new, mut newer) = (start(config()).await, start(config()).await);
+    let later = || start(NetConfig { level: NEXT_LEVEL, ..config() });
+    let (mut new, mut newer) = (later().await, later().await);
     let old = start(NetConfig { level: Level::FLOOR, ..config() }).await;
     new.net.dial(&old.address()).unwrap();
     new.until_up(old.id()).await;
@@ -356,24 +361,31 @@ async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_i
     let level = |of: &Peer, with: &Peer| of.net.link(with.id()).unwrap().info().level;
     assert_eq!(
         [level(&new, &old), level(&newer, &old), level(&new, &newer)],
-        [Level::FLOOR, Level::FLOOR, Level::LATEST]
+        [Level::FLOOR, Level::FLOOR, NEXT_LEVEL]
     );
-    let mut client = start(client_config()).await;
+    let mut client = start(NetConfig { level: NEXT_LEVEL, ..client_config() }).await;
     client.net.dial(&old.address()).unwrap();
     client.until_up(old.id()).await;
     assert_eq!(level(&client, &old), Level::FLOOR);
-    let refused =
-        Rpc::call(&new.net, old.id(), roundtable_wire::CountBlocks { afresh: false }.into(), SOON).await;
+    let raise = Request::Write {
+        swarm: SwarmId(1),
+        partition: PartitionId(0),
+        origin: Origin { session: SessionId(1), sequence: 1, settled_below: 0 },
+        turn: 0,
+        operation: Operation::RaiseLevel { to: NEXT_LEVEL },
+        forwarded: false,
+    };
+    let refused = Rpc::call(&new.net, old.id(), raise, SOON).await;
     assert_eq!(refused, Ok(Response::Refused(Refusal::Unfinished)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_finished_node_takes_older_clients_and_tells_older_members_that_the_versions_differ() {
-    let mut finished = start(config()).await;
-    finished.net.require(Level::LATEST);
+    let mut finished = start(NetConfig { level: NEXT_LEVEL, ..config() }).await;
+    finished.net.require(NEXT_LEVEL);
     let mut member = start(NetConfig { level: Level::FLOOR, ..config() }).await;
     member.net.dial(&finished.address()).unwrap();
-    assert!(member.refusal().await.contains("one has level 6, and the other's swarm is at level 7"));
+    assert!(member.refusal().await.contains("one has level 7, and the other's swarm is at level 8"));
     assert!(finished.refusal().await.contains("the versions of the two programs differ"));
     let client = start(NetConfig { level: Level::FLOOR, role: Role::Client, ..config() }).await;
     client.net.dial(&finished.address()).unwrap();
@@ -384,7 +396,7 @@ async fn a_finished_node_takes_older_clients_and_tells_older_members_that_the_ve
 async fn no_link_is_below_the_floor() {
     for role in [Role::Member, Role::Client] {
         let older =
-            [NetConfig { level: Level::FIVE, ..config() }, NetConfig { protocol_version: 15, ..config() }];
+            [NetConfig { level: Level::SIX, ..config() }, NetConfig { protocol_version: 15, ..config() }];
         for older in older {
             let (mut new, old) = (start(NetConfig { role, ..config() }).await, start(older).await);
             new.net.dial(&old.address()).unwrap();
@@ -392,7 +404,7 @@ async fn no_link_is_below_the_floor() {
         }
     }
     let mut new = start(config()).await;
-    let client = start(NetConfig { level: Level::FIVE, ..client_config() }).await;
+    let client = start(NetConfig { level: Level::SIX, ..client_config() }).await;
     client.net.dial(&new.address()).unwrap();
     assert!(new.refusal().await.contains(TOO_OLD));
 }

@@ -106,6 +106,9 @@ pub struct ProtocolConfig {
     pub incarnation: u64,
     /// The level of the binary: the latest, except in the simulator.
     pub binary: Level,
+    /// The level to which this node raises its swarm by itself, and below which it has no link: [`Level::FLOOR`], except
+    /// in the simulator.
+    pub floor: Level,
     /// The level of a swarm that this node creates alone: the latest, except in the simulator.
     pub founding_level: Level,
     /// The boot id of the machine's kernel, if it has one.
@@ -874,7 +877,7 @@ impl Protocol {
     /// Starts a new search for a swarm.
     fn search(&mut self, holds: HeldData, now: Timestamp) {
         self.abandon(false, holds);
-        self.outputs.push_back(Output::Require(Level::FLOOR));
+        self.outputs.push_back(Output::Require(self.config.floor));
         let window = self.config.discovery_window.max(SECOND_WINDOW);
         let mut search = SwarmSearch::by_rule(self.me, self.config.creation, window, now);
         search.seeds = self.config.seeds.clone();

@@ -19,7 +19,7 @@ impl Protocol {
     }
 
     pub(super) fn link_level(&self, peer: NodeId) -> Level {
-        self.link_levels.get(&peer).copied().unwrap_or(Level::FLOOR)
+        self.link_levels.get(&peer).copied().unwrap_or(self.config.floor)
     }
 
     pub(super) fn is_older(&self, peer: NodeId) -> bool {
@@ -38,7 +38,8 @@ impl Protocol {
         {
             hello.state = SwarmState::Searching { joining: true };
         }
-        message.level() <= self.link_level(to)
+        // Only the simulator has links below the floor, and those carry all messages of the floor.
+        message.level() <= self.link_level(to).max(Level::FLOOR)
     }
 
     /// Refuses links with older binaries from now on, if one has said hello. The exception is one in another swarm,

@@ -14,6 +14,7 @@ use std::str::FromStr;
 use sha2::{Digest as _, Sha256};
 
 use super::run::{Options, Report};
+use crate::world::program::Upgrade;
 use roundtable_core::level::Level;
 #[cfg(any(test, feature = "mutations"))]
 use roundtable_core::mutation::Mutation;
@@ -30,7 +31,7 @@ pub enum Feature {
     Machines,
     /// The swarm has five replicas: from its creation, or as soon as its upgrade is finished.
     FiveReplicas,
-    /// The swarm begins with the binary of level 6 but has never been raised to it, and is upgraded during the faults.
+    /// The swarm begins below the floor, and the new binary raises it during the faults.
     UpgradeBelowFloor,
     /// The swarm begins with a quarter of its partitions, and grows.
     Growth,
@@ -48,11 +49,11 @@ pub enum Feature {
     Shards,
     /// All clients rest for minutes or hours, in the middle of the faults.
     Rest,
-    /// The swarm begins with the binary of level 6, and is upgraded during the faults.
+    /// The swarm begins with a binary of level 6, and is upgraded and finished during the faults.
     UpgradeFromSix,
 }
 
-/// The upgrades from the last release.
+/// The kinds of upgrade.
 pub(crate) const UPGRADES: [Feature; 2] = [Feature::UpgradeBelowFloor, Feature::UpgradeFromSix];
 
 struct Definition {
@@ -224,12 +225,12 @@ impl Scenario {
         self.features.contains(&feature)
     }
 
-    /// The level that the swarm begins at, if it begins with the old binary.
-    pub(crate) fn upgrades_from(&self) -> Option<Level> {
+    /// The upgrade, if the swarm begins with an old binary.
+    pub(crate) fn upgrade(&self) -> Option<Upgrade> {
         let below_floor = Level(1 + u8::try_from(self.seed % u64::from(Level::FLOOR.get() - 1)).ok()?);
         self.features().find_map(|feature| match feature {
-            Feature::UpgradeBelowFloor => Some(below_floor),
-            Feature::UpgradeFromSix => Some(Level::SIX),
+            Feature::UpgradeBelowFloor => Some(Upgrade::to_floor(below_floor)),
+            Feature::UpgradeFromSix => Some(Upgrade::BETWEEN_LEVELS),
             _ => None,
         })
     }

@@ -283,8 +283,8 @@ impl Simulation {
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
         let is_pair = self.scenario.has(Feature::TwoNodes);
         let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
-        if let Some(level) = self.scenario.upgrades_from() {
-            self.world.begin_with_old_binary(level);
+        if let Some(upgrade) = self.scenario.upgrade() {
+            self.world.begin_before(upgrade);
         }
         let is_large = self.scenario.has(Feature::LargeSwarm);
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
@@ -373,7 +373,7 @@ impl Simulation {
 
     /// Whether the swarm begins with the old binary.
     fn upgrades(&self) -> bool {
-        self.scenario.upgrades_from().is_some()
+        self.scenario.upgrade().is_some()
     }
 
     fn storm(&mut self) -> Result<(), Failure> {

@@ -21,7 +21,7 @@ pub enum GrowError {
     /// Nothing was changed: twice as many partitions would be too many.
     #[error("a swarm has at most {MAX_PARTITIONS} partitions")]
     TooMany,
-    /// Nothing was changed: the swarm has stayed below level 6.
+    /// Nothing was changed: the swarm has stayed below level 7.
     #[error("{}", roundtable_core::level::BELOW_FLOOR)]
     Unfinished,
     /// Nothing was changed: these nodes are away, or a partition has no quorum.

@@ -32,7 +32,7 @@ const MAX_HELLO_BYTES: usize = 1024;
 const HELLO_BYTES: usize = 1 + 32 + 16 + 32 + 2;
 
 /// What to report of a peer below [`Level::FLOOR`].
-pub const TOO_OLD: &str = "the versions of the two programs differ, and it is older than 0.1.5. Upgrade it to 0.1.10 \
+pub const TOO_OLD: &str = "the versions of the two programs differ, and it is older than 0.2.0. Upgrade it to 0.2.0 \
     first, or stop all nodes and start this version on their directories";
 
 /// Random for each start: distinguishes a node's process from another one with a copy of its key.
@@ -275,7 +275,7 @@ mod tests {
             role,
             version: PROTOCOL_VERSION,
             lowest: Level::FLOOR,
-            highest: Level::SIX,
+            highest: Level::SEVEN,
         }
     }
 
@@ -305,18 +305,18 @@ mod tests {
         assert_eq!(meet(&list, Role::Member, &ticket).await[0], Err(Verdict::OnlyClient));
     }
 
-    /// An exchange of protocol 16 at level 6, computed by another implementation: hello, proof and verdict of both ends.
+    /// An exchange of protocol 16 at level 7, computed by another implementation: hello, proof and verdict of both ends.
     const RECORDED_VERSION: u8 = 16;
     const OURS: [&str; 4] = [
-        "5254424c105300011111111111111111111111111111111111111111111111111111111111111111010101010101010101010101010101012feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0606",
-        "f6e96cdce4f7feeb72b55fde8b9d257612aab508b39defca197b96ae4ed7f062",
-        "a398faed87a02c757b111103b2c8a2cf812fe6084ba425deaf41e26b914adaecae04c0f6a7431523da343b95a758e1785750097a3c712b358a78c57a236b6b06",
+        "5254424c105300011111111111111111111111111111111111111111111111111111111111111111010101010101010101010101010101012feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0707",
+        "51897b240aa557ca5a6293be659a95df32f8dd9334f0e0e98f78745c7234ea6c",
+        "69813a3c330a099037b40c7a87e2334a4e19814ea17e18bed036e71210bd555bb4291f6608ffea7fd5202987647cd5e8c1733d1a0c2c55116c1162cda9d2220f",
         "00",
     ];
     const THEIRS: [&str; 4] = [
-        "5254424c105300012222222222222222222222222222222222222222222222222222222222222222020202020202020202020202020202022feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0106",
-        "d41b565f538506cc0dc6d254df609c99452d5a256442f7eae51a2ea48854961a",
-        "e2b63f05c6ac29171f24946a30dd31a06c83537de8275c27f0ebad395eb118729ab9379239ed1767058115678876116aee7b62e09a48429daaf0dd4fd7699400",
+        "5254424c105300012222222222222222222222222222222222222222222222222222222222222222020202020202020202020202020202022feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0607",
+        "5a852ee46dedf8f80f54e9d0acc472399aa6f6d195308f108b3eb73f89ead5d6",
+        "82dcb3a530001936f729753e29263b90cd856ec3a0ebc0b348a9ad69ffdfa659af0192746fd95cac38b7c4760c5723433b7f39f655972e79f8de7809ce07ef09",
         "00",
     ];
 

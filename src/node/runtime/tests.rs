@@ -54,6 +54,7 @@ fn config_of_a_node() -> ProtocolConfig {
         boot: None,
         zone: None,
         binary: Level::LATEST,
+        floor: Level::FLOOR,
         founding_level: Level::LATEST,
     }
 }

@@ -256,6 +256,7 @@ impl Start {
             batch_snapshot_bytes: MultiRaftConfig::default().batch_snapshot_bytes,
             incarnation: 1,
             binary: Level::LATEST,
+            floor: Level::FLOOR,
             founding_level: Level::LATEST,
             boot: os::boot_id(),
             zone: options.zone_name()?,

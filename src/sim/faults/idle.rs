@@ -84,7 +84,7 @@ impl Simulation {
     /// add to a time to live.
     fn switch_off(&mut self) -> Result<Duration, Failure> {
         let (nodes, world) = (self.world.up(), &mut self.world);
-        if !world.founding_level.has_calendar() || !world.machines.values().all(Machine::is_durable) {
+        if !world.upgrade.first_level().has_calendar() || !world.machines.values().all(Machine::is_durable) {
             return Ok(Duration::ZERO);
         }
         world.count("times off");

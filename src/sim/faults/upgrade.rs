@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 
 use crate::checks::invariants::Violation;
 use crate::features::Feature;
+use crate::world::program::{Program, Upgrade};
 use crate::world::{Alarm, World};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
@@ -15,9 +16,9 @@ use roundtable_protocol::Protocol;
 use roundtable_wire::Member;
 
 impl World {
-    /// New machines run 0.1.10, and create a swarm of this level.
-    pub(crate) fn begin_with_old_binary(&mut self, level: Level) {
-        (self.binary, self.founding_level) = (Level::SIX, level);
+    /// New machines run the old program of this upgrade.
+    pub(crate) fn begin_before(&mut self, upgrade: Upgrade) {
+        (self.program, self.upgrade) = (upgrade.old, upgrade);
     }
 
     /// The operator's next step.
@@ -28,50 +29,53 @@ impl World {
         nodes.retain(|node| !self.machines[node].is_paused && !self.machines[node].is_leaving);
         let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
         self.raise_replicas(node);
+        let Upgrade { old, new } = self.upgrade;
         let all_are_new = self.older().is_empty();
         if all_are_new
             && self.machines[&node].protocol.as_ref().is_some_and(|protocol| protocol.level() < Level::LATEST)
         {
             self.count("finishes");
-            self.binary = Level::LATEST;
+            self.program = new;
             self.finish(node);
             if self.rng.random() {
-                self.replace(node, Level::LATEST);
+                self.replace(node, new);
             }
         }
-        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= Level::SIX);
-        if may_go_back && self.machines[&node].binary == Level::LATEST && self.rng.random_bool(0.15) {
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= old.binary);
+        if may_go_back && self.machines[&node].program == new && self.rng.random_bool(0.15) {
             self.count("programs put back");
-            self.replace(node, Level::SIX);
+            self.replace(node, old);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
-            let is_below = self.founding_level < Level::FLOOR;
+            let is_below = old.floor < new.floor;
             self.count(
                 if is_below { Feature::UpgradeBelowFloor } else { Feature::UpgradeFromSix }.evidence(),
             );
-            self.replace(older, Level::LATEST);
+            self.replace(older, new);
         }
     }
 
     /// The machines with the old binary.
     pub(crate) fn older(&self) -> Vec<NodeId> {
-        let older =
-            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.binary < Level::LATEST);
+        let older = self
+            .machines
+            .iter()
+            .filter(|(_, machine)| !machine.is_gone && machine.program != self.upgrade.new);
         older.map(|(node, _)| *node).collect()
     }
 
     /// Restarts all machines that have the old binary with the new one.
     pub(crate) fn replace_older(&mut self) {
-        self.binary = Level::LATEST;
+        self.program = self.upgrade.new;
         for node in self.older() {
-            self.replace(node, Level::LATEST);
+            self.replace(node, self.upgrade.new);
         }
     }
 
     /// Restarts a machine with another binary.
-    pub(crate) fn replace(&mut self, node: NodeId, binary: Level) {
+    pub(crate) fn replace(&mut self, node: NodeId, program: Program) {
         self.crash(node, false);
         if let Some(machine) = self.machines.get_mut(&node) {
-            machine.binary = binary;
+            machine.program = program;
         }
         let after = self.ms(20, 300);
         self.restart_in(node, after);

@@ -7,7 +7,6 @@ use crate::features::Feature;
 use crate::world::machine::{Machine, Size};
 use crate::world::{Alarm, World};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_protocol::{Protocol, TakesData};
 
 /// The most that are up at once: enough to turn a small swarm into one that links on need.
@@ -22,7 +21,7 @@ impl World {
         let size =
             Size { weight: u32::from(is_on_disks), takes_data: TakesData::UnlessOnDisks, ..Size::default() };
         let (node, machine) = self.new_machine(None, false);
-        self.add(node, Machine { size, is_visitor: true, binary: Level::LATEST, ..machine }, true)
+        self.add(node, Machine { size, is_visitor: true, program: self.upgrade.new, ..machine }, true)
     }
 
     /// The visitors that are up.

@@ -17,6 +17,7 @@ use crate::features::Feature;
 use crate::run::{CONVERGED, Failure, Simulation};
 use crate::world::machine::Spot;
 use crate::world::network::LinkConditions;
+use crate::world::program::Upgrade;
 use roundtable_client::Client;
 use roundtable_client::recovery::{Findings, Outage};
 use roundtable_core::id::NodeId;
@@ -73,9 +74,10 @@ impl Change {
 impl Simulation {
     pub(crate) fn accident(&mut self) -> Result<(), Failure> {
         let change = Change::ALL[self.world.rng.random_range(0..Change::ALL.len())];
-        let older = self.scenario.upgrades_from();
-        let change = if older.is_some_and(|level| level < change.level()) { Change::Upgrade } else { change };
-        let older = older.or((change == Change::Upgrade).then_some(Level::SIX));
+        let older = self.scenario.upgrade();
+        let change =
+            if older.is_some_and(|it| it.first_level() < change.level()) { Change::Upgrade } else { change };
+        let older = older.or((change == Change::Upgrade).then_some(Upgrade::BETWEEN_LEVELS));
         let nodes = self.create_for(change, older)?;
         let has_five_voters = self.world.policy().replicas() == ReplicaCount::Five && nodes.len() >= 5;
         let client = self.library.client(&mut self.world);
@@ -118,14 +120,14 @@ impl Simulation {
         })
     }
 
-    /// Creates the swarm, at the `older` level if there is one. Returns its nodes with data.
-    fn create_for(&mut self, change: Change, older: Option<Level>) -> Result<Vec<NodeId>, Failure> {
+    /// Creates the swarm, with the old program of the upgrade `older` if there is one. Returns its nodes with data.
+    fn create_for(&mut self, change: Change, older: Option<Upgrade>) -> Result<Vec<NodeId>, Failure> {
         let (world, has) = (&mut self.world, |feature| self.scenario.has(feature));
         world.expects_successors = true;
-        if let Some(level) = older {
-            world.begin_with_old_binary(level);
+        if let Some(upgrade) = older {
+            world.begin_before(upgrade);
         }
-        let has_grown = has(Feature::Growth) && world.founding_level >= Change::Grow.level();
+        let has_grown = has(Feature::Growth) && world.upgrade.first_level() >= Change::Grow.level();
         world.setting.partitions = PARTITIONS >> u8::from(has_grown);
         let is_durable = world.rng.random() || change == Change::Stop || older.is_some();
         let (is_large, is_visited) = (has(Feature::LargeSwarm), has(Feature::Visitors));
@@ -165,7 +167,7 @@ impl Simulation {
     /// Gives the new binary to some nodes, one after the other.
     fn replace_some(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
         for node in &nodes[..self.world.rng.random_range(1..=nodes.len())] {
-            self.world.replace(*node, Level::LATEST);
+            self.world.replace(*node, self.world.upgrade.new);
             self.run_for(Duration::from_millis(700))?;
         }
         Ok(())
@@ -185,7 +187,7 @@ impl Simulation {
             }
             Change::Stop => world.with(first, Protocol::hand_over),
             Change::Upgrade => {
-                world.binary = Level::LATEST;
+                world.program = world.upgrade.new;
                 self.replace_some(nodes)?;
                 if self.world.older().is_empty() {
                     self.world.finish(asked);

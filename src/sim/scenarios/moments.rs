@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::run::{Options, Simulation};
 use crate::workloads::listings::Listings;
 use crate::world::network::LinkConditions;
+use crate::world::program::Upgrade;
 use crate::{Feature, Scenario};
 use roundtable_client::internal::{Item, ScanFailure, Storage, Wanted};
 use roundtable_client::{Client, ScanError};
@@ -20,23 +21,24 @@ use roundtable_state_machine::{Database, Operation, Part, logged};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-pub(super) fn small_swarm(seed: u64, binary: Level) -> Simulation {
+pub(super) fn small_swarm(seed: u64, level: Level) -> Simulation {
     let mut simulation = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
-    if binary < Level::LATEST {
-        simulation.world.begin_with_old_binary(binary);
+    if level < Level::FLOOR {
+        simulation.world.begin_before(Upgrade::to_floor(level));
     }
     simulation.create_small().unwrap();
     simulation.world.network.conditions = LinkConditions::fair();
     simulation
 }
 
-fn list_through_crashes_and_a_growth(seed: u64, binary: Level, listings: Listings) {
-    let mut simulation = small_swarm(seed, binary);
-    // A leader needs longer to confirm its lead than a check waits at first.
+/// Lists a prefix that keeps changing, through crashes and a growth.
+fn list_a_busy_prefix(seed: u64) {
+    let listings = Listings { jitter_ms: 20, stages: true, is_busy: true };
+    let mut simulation = small_swarm(seed, Level::LATEST);
     simulation.world.network.conditions.latency_us = (2000, 8000);
     simulation.start_application("listings", |rpc, rng, closing| listings.run(rpc, rng, closing));
     for node in simulation.world.up() {
-        simulation.run_for(if listings.is_busy { 10 * SECOND } else { 30 * SECOND }).unwrap();
+        simulation.run_for(10 * SECOND).unwrap();
         simulation.world.crash(node, false);
         simulation.world.restart_in(node, SECOND);
     }
@@ -46,22 +48,6 @@ fn list_through_crashes_and_a_growth(seed: u64, binary: Level, listings: Listing
     simulation.run_for(10 * SECOND).unwrap();
     assert_eq!(simulation.end_applications(), Ok(()), "seed {seed}");
     assert!(simulation.world.counts["listings"] > 10, "seed {seed}: {:?}", simulation.world.counts);
-}
-
-fn list_a_busy_prefix(seed: u64) {
-    list_through_crashes_and_a_growth(
-        seed,
-        Level::LATEST,
-        Listings { jitter_ms: 20, stages: true, is_busy: true },
-    );
-}
-
-fn list_with_older_leaders(seed: u64) {
-    list_through_crashes_and_a_growth(
-        seed,
-        Level::SIX,
-        Listings { jitter_ms: 300, stages: true, is_busy: false },
-    );
 }
 
 #[test]
@@ -82,25 +68,13 @@ fn a_lease_proves_nothing() {
     finds_in_seeds(Mutation::ListingTrustsLease, seeds(2), list_a_busy_prefix);
 }
 
-#[test]
-#[ignore = "slow"]
-fn with_older_leaders_a_listing_begins_after_the_last_mark() {
-    finds_in_seeds(Mutation::ListingBeforeLastMark, seeds(2), list_with_older_leaders);
-}
-
-#[test]
-#[ignore = "slow"]
-fn with_older_leaders_a_wait_without_an_answer_proves_nothing() {
-    finds_in_seeds(Mutation::UnchangedIsClean, seeds(1), list_with_older_leaders);
-}
-
 /// Runs a reader's work while four tasks of another client repeat a step, each time with a higher number.
 fn during_steps<T: Send + 'static>(
-    binary: Level,
+    level: Level,
     step: fn(Client, u64) -> Boxed<'static, ()>,
     work: impl FnOnce(Client) -> Boxed<'static, T>,
 ) -> T {
-    let mut simulation = small_swarm(0, binary);
+    let mut simulation = small_swarm(0, level);
     simulation.world.network.conditions.latency_us = (1000, 2000);
     let [reader, writer] = [(); 2].map(|()| simulation.library.client(&mut simulation.world));
     let repeat = move |first: u64| {
@@ -185,23 +159,15 @@ fn a_limit_is_reached_although_the_first_keys_keep_going() {
 }
 
 #[test]
-fn with_older_leaders_only_a_listing_without_a_change_succeeds_and_the_others_name_the_upgrade() {
+fn a_swarm_below_the_floor_lists_a_busy_prefix_and_all_databases() {
     during_steps(Level::SIX, quick_put, |client| {
         boxed(async move {
-            let everywhere = || Wanted { database: None, ..Wanted::prefix(b"quiet/") };
-            client.put("quiet/1", "").await.unwrap();
-            assert_eq!(count(&client, everywhere()).await, Ok(1));
-            let busy = count(&client.with_deadline(SECOND), Wanted::prefix(b"db/")).await.unwrap_err();
-            assert_eq!(busy.error, ScanError::KeptChanging);
-
-            let other = Database::all().nth(1).unwrap().key("quiet/2");
+            assert_eq!(count(&client, Wanted::prefix(b"db/")).await, Ok(20));
+            let other = Database::all().nth(1).unwrap().key("db/other");
             let put = logged::Change::Put { value: Vec::new(), ttl_ms: None, token: None };
             let part = Part { conditions: Vec::new(), changes: vec![(other, put)] };
             client.internal().write(Operation::Transact { part }).await.unwrap();
-            assert_eq!(count(&client, Wanted::prefix(b"quiet/")).await, Ok(1));
-            for failure in [busy, count(&client, everywhere()).await.unwrap_err()] {
-                assert!(failure.to_string().contains("upgrade finish"), "{failure}");
-            }
+            assert_eq!(count(&client, Wanted { database: None, ..Wanted::prefix(b"db/") }).await, Ok(21));
         })
     });
 }

@@ -239,10 +239,12 @@ impl World {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let life = machine.life;
+        // A partition reaches the floor without its absent replicas.
+        let floor = self.upgrade.new.floor.min(machine.program.binary);
         let Some(disk) = &mut machine.disk else { return };
         if disk.level < Level::LATEST
             && let Err(violation) =
-                within_level::check(node, "data", within_level::stored(&output), disk.level.max(Level::FLOOR))
+                within_level::check(node, "data", within_level::stored(&output), disk.level.max(floor))
         {
             return self.violate(violation);
         }

@@ -31,7 +31,7 @@ impl World {
     }
 
     fn level_between(&self, a: NodeId, b: NodeId) -> Level {
-        self.machines[&a].binary.min(self.machines[&b].binary)
+        self.machines[&a].program.binary.min(self.machines[&b].program.binary)
     }
 
     /// `at` closes its links below this level, and refuses such links from now on.

@@ -7,6 +7,7 @@ use super::Event;
 use super::clock::MachineClock;
 use super::disk::Disk;
 use super::network::Transmission;
+use super::program::Program;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
@@ -53,8 +54,8 @@ pub(crate) struct Machine {
     pub(crate) size: Size,
     /// It must never hold data, and may end at any time.
     pub(crate) is_visitor: bool,
-    /// The level of the binary that it runs, or starts next.
-    pub(crate) binary: Level,
+    /// The program that it runs, or starts next.
+    pub(crate) program: Program,
     /// The lowest level of a peer that it links with.
     pub(crate) lowest: Level,
     /// `None`: the node keeps nothing across a restart.
@@ -93,15 +94,15 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(clock: MachineClock, disk: Option<Disk>, binary: Level) -> Self {
+    pub(crate) fn new(clock: MachineClock, disk: Option<Disk>, program: Program) -> Self {
         Self {
             protocol: None,
             clock,
             spot: Spot::default(),
             size: Size::default(),
             is_visitor: false,
-            binary,
-            lowest: Level::FLOOR,
+            program,
+            lowest: program.floor,
             disk,
             due: Timestamp::NEVER,
             stall_detector: StallDetector::default(),

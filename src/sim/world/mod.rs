@@ -10,6 +10,7 @@ pub(crate) mod library;
 mod links;
 pub(crate) mod machine;
 pub(crate) mod network;
+pub(crate) mod program;
 pub(crate) mod rpc;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use clock::MachineClock;
 use disk::Disk;
 use machine::{Forwarded, Machine, Spot};
 use network::{Lane, Network, SILENCE_MS, Transmission};
+use program::{Program, Upgrade};
 use roundtable_client::health::HealthReport;
 use roundtable_client::health::differences::Differences;
 use roundtable_client::health::verdict::Health;
@@ -178,14 +180,14 @@ pub(crate) struct World {
     pub(crate) setting: Setting,
     /// The partitions that clients know to be split.
     pub(crate) split: BTreeSet<Span>,
-    /// The level of the binary on new machines.
-    pub(crate) binary: Level,
+    /// The program of new machines.
+    pub(crate) program: Program,
     /// The replicas of a new swarm.
     pub(crate) replicas: ReplicaCount,
     /// Whether new nodes run without `--replace-after`, and so replace a member in memory when its successor joins.
     pub(crate) expects_successors: bool,
-    /// The highest level of a new swarm.
-    pub(crate) founding_level: Level,
+    /// The programs before and after the upgrade, if the run has one.
+    pub(crate) upgrade: Upgrade,
     /// New nodes are told the address of this one; `None`: they discover all others.
     pub(crate) joins: Option<NodeId>,
     /// The bytes of all messages between nodes, except those of Raft groups.
@@ -224,10 +226,10 @@ impl World {
             now: Timestamp::from_micros(1_000_000),
             setting,
             split: BTreeSet::new(),
-            binary: Level::LATEST,
+            program: Program::CURRENT,
             replicas: ReplicaCount::Three,
             expects_successors: false,
-            founding_level: Level::LATEST,
+            upgrade: Upgrade::NONE,
             joins: None,
             gossip_bytes: 0,
             pinged: BTreeMap::new(),
@@ -296,7 +298,10 @@ impl World {
         let spot = spot.unwrap_or(Spot { zone: None, machine: me.public_key()[0] % self.physical });
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
-        (me, Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.binary) })
+        (
+            me,
+            Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.program) },
+        )
     }
 
     /// Starts such a machine.
@@ -340,15 +345,16 @@ impl World {
             // Every other time, all of them count as large.
             batch_snapshot_bytes: if machine.life.is_multiple_of(2) { usize::MAX } else { 0 },
             incarnation: 1,
-            binary: machine.binary,
-            founding_level: machine.binary.min(self.founding_level),
+            binary: machine.program.binary,
+            floor: machine.program.floor,
+            founding_level: machine.program.binary.min(self.upgrade.first_level()),
             boot: Some(format!("{} {:?}", machine.spot.machine, self.reboots.get(&machine.spot.machine))),
             zone: machine.spot.zone.and_then(|zone| zone.to_string().try_into().ok()),
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
         // A node that was told to leave and crashed returns as a normal member.
         (machine.is_leaving, machine.is_stopping) = (false, false);
-        machine.lowest = Level::FLOOR;
+        machine.lowest = machine.program.floor;
         machine.life += 1;
         let protocol =
             machine.protocol.insert(Protocol::new(me, config, resume, seed, machine.clock.show(now)));
@@ -722,7 +728,8 @@ impl World {
     fn deliver(&mut self, from: NodeId, to: NodeId, transmission: Transmission) {
         match transmission {
             Transmission::Message(message) => {
-                match within_level::check(to, "a message", message.level(), self.machines[&to].binary) {
+                let known = self.machines[&to].program.binary.max(Level::FLOOR);
+                match within_level::check(to, "a message", message.level(), known) {
                     Ok(()) => self.with(to, |protocol, now| protocol.message(from, message, now)),
                     Err(violation) => self.violate(violation),
                 }
@@ -743,7 +750,10 @@ impl World {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.asked.insert((node, request_id), asker);
-        if self.machines.get(&node).is_some_and(|machine| request.level() > machine.binary.max(Level::FLOOR))
+        if self
+            .machines
+            .get(&node)
+            .is_some_and(|machine| request.level() > machine.program.binary.max(Level::FLOOR))
         {
             return self.respond(node, request_id, Response::Refused(Refusal::Unfinished));
         }

@@ -237,7 +237,9 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         // New entries have today's rule, also in an old swarm.
         client.put("new", "007").await.unwrap();
         assert_eq!(client.increment("new", 1).await, Err(Error::NotAnInteger));
-        assert_eq!(client.upgrade_status().await.unwrap().is_finished(), level == Level::LATEST.get());
+        let is_raised =
+            async || client.upgrade_status().await.unwrap().level == Level(level).max(Level::FLOOR);
+        eventually("the swarm has its own level or the floor", is_raised).await;
         assert!(client.finish_upgrade().await.unwrap().is_finished());
         node.stop().await;
         assert_has_format(&dir, Level::LATEST.get());

@@ -39,7 +39,7 @@ async fn a_write_waits_for_the_floor_and_then_names_the_way_there() {
     let (client, began) = (net.client(), Instant::now());
     set_level(Level::TWO);
     let refused = client.register("key", "").await.map(drop).unwrap_err().to_string();
-    assert!(refused.contains("`roundtable upgrade finish` with version 0.1.10"), "{refused}");
+    assert!(refused.contains("below level 7: upgrade its nodes"), "{refused}");
     assert!(began.elapsed() >= client.internal().deadline());
     let raise = async {
         sleep(client.internal().deadline() / 2).await;

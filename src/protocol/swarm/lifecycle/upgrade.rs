@@ -8,7 +8,9 @@
 //! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
 //!
 //! **The floor.** A swarm below [`Level::FLOOR`] takes the same steps up to that level, without being asked. Its leaders
-//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good.
+//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good. That
+//! is safe, because every binary that can link with a member at the floor knows that level. A binary with a lower floor
+//! follows the raise as it would follow a finish, and then refuses the members that are too old for it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -37,7 +39,7 @@ impl JoinedMember {
     /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
     /// keeps its format, and a binary that is too old for a link can take this node's place again.
     pub(crate) fn raise_to_floor(&mut self, now: Timestamp) {
-        if self.level() >= Level::FLOOR || !self.metadata.keeps_floor() {
+        if self.level() >= self.metadata.floor() {
             return;
         }
         let mut members = BTreeSet::new();
@@ -54,7 +56,7 @@ impl JoinedMember {
         members.retain(|node| !self.members.is_given_up(*node));
         let linked = members.iter().filter(|node| **node == self.me || self.peers.is_linked(**node));
         if 2 * linked.count() > members.len() {
-            self.finish(Level::FLOOR);
+            self.finish(self.metadata.floor());
         }
     }
 

@@ -20,6 +20,8 @@ pub(crate) struct KnownMetadata {
     me: NodeId,
     /// The level of this binary.
     binary: Level,
+    /// The level to which this binary raises a swarm by itself.
+    floor: Level,
     // Invariant: own.level <= binary. Neither the level nor the growth goes back.
     own: MemberMetadata,
     told: VecMap<NodeId, MemberMetadata>,
@@ -34,7 +36,7 @@ impl KnownMetadata {
             host,
             growth: Growth::default(),
         };
-        Self { me, binary: config.binary, own, told: VecMap::new() }
+        Self { me, binary: config.binary, floor: config.floor, own, told: VecMap::new() }
     }
 
     pub(crate) fn check_invariants(&self) -> Checked {
@@ -46,9 +48,8 @@ impl KnownMetadata {
         self.binary
     }
 
-    /// Whether this binary raises a swarm to the floor. The simulator also runs this code as 0.1.10, which doesn't.
-    pub(crate) fn keeps_floor(&self) -> bool {
-        self.binary > Level::FLOOR
+    pub(crate) fn floor(&self) -> Level {
+        self.floor
     }
 
     pub(crate) fn own(&self) -> &MemberMetadata {
@@ -123,12 +124,11 @@ impl KnownMetadata {
         now: Timestamp,
     ) -> bool {
         let replicas = || group.voters.iter().chain(&group.learners).copied();
-        let has_floor =
-            |node| self.level_of(node) >= Level::FLOOR || node != self.me && !peers.is_linked(node);
+        let has_floor = |node| self.level_of(node) >= self.floor || node != self.me && !peers.is_linked(node);
         let level = if replicas().all(|node| self.has_level(node)) {
             if planted(Mutation::EntryBeforeFinish) { self.binary } else { self.own.level }
-        } else if self.keeps_floor() && replicas().all(has_floor) {
-            Level::FLOOR
+        } else if replicas().all(has_floor) {
+            self.floor
         } else {
             return false;
         };

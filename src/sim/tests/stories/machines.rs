@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Scenario;
 use crate::world::machine::Spot;
+use crate::world::program::{Program, Upgrade};
 use roundtable_client::health::verdict::Health;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
@@ -35,12 +36,12 @@ impl Scenario {
 #[ignore = "slow"]
 fn machines_count_once_a_swarm_of_level_one_is_raised() {
     let mut scenario = Scenario::new(1);
-    scenario.world.begin_with_old_binary(Level::ONE);
+    scenario.world.begin_before(Upgrade::to_floor(Level::ONE));
     let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
     scenario.settle();
     scenario.write_all(&nodes, "value");
     assert_ne!(scenario.health(nodes[0]).machine.may_stop, Some(true));
-    scenario.world.replace(nodes[0], Level::LATEST);
+    scenario.world.replace(nodes[0], Program::CURRENT);
     scenario.run(5 * SECOND);
     scenario.run(SECOND);
     scenario.settle();

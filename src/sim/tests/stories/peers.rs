@@ -1,6 +1,7 @@
 //! Peers that come and go: members without data, and a swarm of two.
 
 use super::*;
+use crate::world::program::{Program, Upgrade};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds};
 use roundtable_protocol::{REQUESTED_STOP_LIMIT, TakesData};
@@ -19,7 +20,7 @@ impl Scenario {
     /// Starts a node in memory that follows this rule, and waits until it has chosen its weight.
     fn start_by(&mut self, takes_data: TakesData) -> NodeId {
         let (node, mut machine) = self.world.new_machine(None, false);
-        (machine.size.takes_data, machine.binary) = (takes_data, Level::LATEST);
+        (machine.size.takes_data, machine.program) = (takes_data, Program::CURRENT);
         self.world.add(node, machine, true);
         self.run_until(SOON, "it has joined", |it| it.protocol(node).joined_swarm().is_some());
         node
@@ -89,7 +90,9 @@ fn applications_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() 
     finds(Mutation::ProgramTakesData, || {
         for (level, nodes, applications) in [(Level::LATEST, 1, 1), (Level::SIX, 3, 4)] {
             let mut scenario = Scenario::new(0);
-            scenario.world.binary = level;
+            if level < Level::FLOOR {
+                scenario.world.begin_before(Upgrade::to_floor(level));
+            }
             let nodes = scenario.on_disks(nodes);
             let applications: Vec<NodeId> =
                 (0..applications).map(|_| scenario.world.start_visitor()).collect();
@@ -136,12 +139,12 @@ fn thousands_of_applications_move_no_replica_and_leave_nothing_behind() {
 #[test]
 fn an_application_becomes_a_member_when_its_swarm_is_raised() {
     let mut scenario = Scenario::new(1);
-    scenario.world.begin_with_old_binary(Level::TWO);
+    scenario.world.begin_before(Upgrade::to_floor(Level::TWO));
     let node = scenario.on_disks(1)[0];
     let application = scenario.visit();
     scenario.run(3 * SECOND);
     assert_eq!(scenario.members_known_to(node).len(), 1);
-    scenario.world.replace(node, Level::LATEST);
+    scenario.world.replace(node, Program::CURRENT);
     scenario.run_until(SOON, "it is known", |it| {
         it.world.protocol(node).is_some() && it.members_known_to(node).len() == 2
     });
@@ -161,7 +164,7 @@ fn a_joiner_takes_data_by_the_disks_that_it_finds() {
     ] {
         let mut scenario = Scenario::new(2);
         if level < Level::LATEST {
-            scenario.world.begin_with_old_binary(level);
+            scenario.world.begin_before(Upgrade::to_floor(level));
         }
         for number in 0..on_disks + in_memory {
             scenario.world.start(number < on_disks, false);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Scenario;
 use crate::world::machine::Spot;
+use crate::world::program::Upgrade;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
@@ -87,7 +88,7 @@ fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
 #[test]
 fn the_policy_waits_for_the_floor() {
     let mut scenario = Scenario::new(1);
-    scenario.world.begin_with_old_binary(Level::TWO);
+    scenario.world.begin_before(Upgrade::to_floor(Level::TWO));
     let nodes = scenario.swarm(1);
     assert!(!scenario.world.change_policy(nodes[0], Replicas(ReplicaCount::Five)));
 }

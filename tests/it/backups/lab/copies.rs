@@ -100,17 +100,7 @@ fn a_swarm_keeps_its_tickets_through_any_outages_during_a_drill() {
 #[test]
 #[ignore = "slow"]
 fn beside_a_released_node_tickets_reach_a_joiner_but_no_other_swarm() {
-    tickets_reach_only_a_joiner(Release::newest());
-}
-
-#[test]
-#[ignore = "slow"]
-fn beside_a_node_at_the_floor_tickets_reach_a_joiner_but_no_other_swarm() {
-    tickets_reach_only_a_joiner(Release::at_floor());
-}
-
-fn tickets_reach_only_a_joiner(release: Release) {
-    let Some(old) = release.program() else { return };
+    let Some(old) = Release::newest().program() else { return };
     let Some(mut lab) = Lab::named_machines(5) else { return };
     lab.programs.insert(0, old);
     lab.found_shop();

@@ -1,7 +1,8 @@
-//! Upgrades from the binary of the last release, and from that of the last release at the floor. The last release may
-//! have the level of this version, so only the other is sure to show what happens between two levels.
+//! Upgrades from the binary of the last release, in a swarm that it has founded, and in one that it has left below the
+//! floor. The last release may have the level of this version, so only the second is sure to change its level.
 //!
-//! `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has built both; without it, these tests are skipped.
+//! `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has built the last release and the last one below
+//! the floor; without it, these tests are skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,7 +40,63 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// A swarm that the old version has created, under load.
+fn format_of(lab: &Lab, node: usize) -> String {
+    std::fs::read_to_string(lab.data_dir(node).join("format")).unwrap()
+}
+
+fn format_at(level: u64) -> String {
+    format!("roundtable data directory, format {level}\n")
+}
+
+/// Where a swarm of the last release comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The last release has founded it.
+    LastRelease,
+    /// The last release below the floor has founded it, and nobody has run `upgrade finish` since.
+    BelowFloor,
+    /// It began with the directory that this release has stored, and nobody has run `upgrade finish` since.
+    Stored(&'static str),
+}
+
+impl Origin {
+    /// The level at which the last release leaves the swarm.
+    fn level(self) -> u64 {
+        if self == Self::LastRelease { Release::newest() } else { Release::below_floor() }.level.into()
+    }
+
+    /// Creates the swarm on node 0, which runs the last release afterwards. Its founder writes the key `founded`.
+    fn found(self, lab: &mut Lab) -> Option<()> {
+        let last = Release::newest().program()?;
+        let founder = if self == Self::BelowFloor { Release::below_floor().program()? } else { last.clone() };
+        lab.programs.insert(0, founder.clone());
+        if let Self::Stored(version) = self {
+            copy(&fixture(version).join("data"), &lab.data_dir(0));
+            lab.up_durable(0);
+        } else {
+            lab.up_durable_with(0, &[&FLAGS[..], &["--partitions", "8"]].concat());
+        }
+        lab.ready(0);
+        let said = run(lab, &founder, &["put", "founded", "kept"]);
+        assert_eq!(said.code, Some(0), "{said:?}");
+        if founder != last {
+            lab.stop(0);
+            lab.programs.insert(0, last);
+            lab.up_durable(0);
+            lab.ready(0);
+        }
+        Some(())
+    }
+}
+
+/// Runs a command of a release on the host of node 0.
+fn run(lab: &Lab, program: &Path, words: &[&str]) -> Said {
+    let mut command = lab.command(0, program);
+    command.args(words);
+    Lab::said(command)
+}
+
+/// A swarm of the last release, under load.
 struct Upgrade {
     load: Load,
     lab: Lab,
@@ -47,30 +104,30 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    /// With the directory of an earlier release, the swarm has the level of that one.
-    fn begin(release: Release, stored_by: Option<&str>) -> Option<Self> {
-        let old = release.program()?;
+    fn begin(origin: Origin) -> Option<Self> {
+        let old = Release::newest().program()?;
         let mut lab = Lab::bridge(NODES + 1)?;
-        lab.programs.extend((0..NODES).map(|node| (node, old.clone())));
-        if let Some(version) = stored_by {
-            copy(&fixture(version).join("data"), &lab.data_dir(0));
-            lab.up_durable(0);
-            lab.ready(0);
-            (1..NODES).for_each(|node| lab.up_durable(node));
-        } else {
-            lab.up_all_durable_with(0..NODES, &[&FLAGS[..], &["--partitions", "8"]].concat());
-        }
+        origin.found(&mut lab)?;
+        lab.programs.extend((1..NODES).map(|node| (node, old.clone())));
+        (1..NODES).for_each(|node| lab.up_durable(node));
         lab.settled();
         let mut load = lab.load(lab.client_hosts()[0], &lab.addresses(), 8, Work::Mixed);
         load.goes_on(SOME);
-        Some(Self { load, lab, old })
+        let upgrade = Self { load, lab, old };
+        upgrade.assert_levels(origin.level(), &[Release::newest().level.into(); NODES]);
+        Some(upgrade)
+    }
+
+    /// Starts a node that doesn't run, with a release or with the version under test.
+    fn launch(&mut self, node: usize, program: Option<PathBuf>) {
+        self.lab.programs.remove(&node);
+        self.lab.programs.extend(program.map(|program| (node, program)));
+        self.lab.up_durable(node);
     }
 
     /// Starts a node that doesn't run, and waits until it is in its place.
     fn start(&mut self, node: usize, is_old: bool) {
-        self.lab.programs.remove(&node);
-        self.lab.programs.extend(is_old.then(|| (node, self.old.clone())));
-        self.lab.up_durable(node);
+        self.launch(node, is_old.then(|| self.old.clone()));
         self.lab.settled();
         self.load.goes_on(SOME);
     }
@@ -82,9 +139,7 @@ impl Upgrade {
 
     /// Runs the old command on the host of node 0.
     fn old_cli(&self, words: &[&str]) -> Said {
-        let mut command = self.lab.command(0, &self.old);
-        command.args(words);
-        Lab::said(command)
+        run(&self.lab, &self.old, words)
     }
 
     /// Checks the level of the swarm, and those of its nodes, once all have answered.
@@ -100,9 +155,10 @@ impl Upgrade {
         assert_eq!(levels, (swarm, programs.to_vec()));
     }
 
+    /// Waits until all partitions have at least the level of the floor.
     fn await_floor(&self, node: usize) {
         within(LIMIT, "the swarm is at the floor", || {
-            (self.lab.json(node, &["upgrade"])?["level"] == FLOOR).then_some(())
+            (self.lab.json(node, &["upgrade"])?["level"].as_u64()? >= FLOOR).then_some(())
         });
     }
 
@@ -132,6 +188,7 @@ impl Upgrade {
         let at_the_end = lab.each_key(lab.client_hosts()[0], &lab.addresses(), Work::ReadEachOnce);
         history.assert_nothing_lost(&at_the_end);
         history.assert_linearizable(&at_the_end);
+        assert_eq!(lab.get(0, "founded"), "kept");
         assert_eq!(
             lab.heard("are rebuilt")
                 + lab.heard("cannot read")
@@ -146,21 +203,23 @@ impl Upgrade {
 #[test]
 #[ignore = "slow"]
 fn nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    replace_put_back_and_finish(Release::newest());
+    replace_put_back_and_finish(Origin::LastRelease);
 }
 
 #[test]
 #[ignore = "slow"]
-fn from_the_floor_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    replace_put_back_and_finish(Release::at_floor());
+fn below_the_floor_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_and_finish(Origin::BelowFloor);
 }
 
-fn replace_put_back_and_finish(release: Release) {
-    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
-    let level = u64::from(release.level);
+fn replace_put_back_and_finish(origin: Origin) {
+    let Some(mut upgrade) = Upgrade::begin(origin) else { return };
+    let level = u64::from(Release::newest().level);
     let begin = now();
     upgrade.replace(0, false);
-    upgrade.assert_levels(level, &[level, level, NEW]);
+    upgrade.await_floor(0);
+    let swarm = origin.level().max(FLOOR);
+    upgrade.assert_levels(swarm, &[level, level, NEW]);
     upgrade.import_and_delete();
     if level < NEW {
         let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
@@ -176,7 +235,7 @@ fn replace_put_back_and_finish(release: Release) {
     {
         upgrade.replace(node, is_old);
     }
-    upgrade.assert_levels(level, &[NEW; 3]);
+    upgrade.assert_levels(swarm, &[NEW; 3]);
     upgrade.finish();
     upgrade.assert_levels(NEW, &[NEW; 3]);
 
@@ -196,20 +255,18 @@ fn replace_put_back_and_finish(release: Release) {
     let old_backup = [upgrade.old.to_str().unwrap(), "backup", second.to_str().unwrap()];
     let said = upgrade.lab.cli(0, &[&["register", "web", "v", "--"][..], &old_backup].concat());
     assert!(said.code == Some(0) && second.exists(), "{said:?}");
-    let old = upgrade.old.clone();
     let (lab, history) = upgrade.judge();
     history.assert_no_error();
     measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
-    if level < NEW {
-        assert_is_kept_out(lab, old, level);
+    if origin.level() < NEW {
+        assert_is_kept_out(lab, if level < NEW { Release::newest() } else { Release::below_floor() });
     }
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_swarm_that_never_finished_an_upgrade_reaches_the_floor_while_it_serves() {
-    let Some(mut upgrade) = Upgrade::begin(Release::at_floor(), Some("0.1.0")) else { return };
-    upgrade.assert_levels(1, &[FLOOR; 3]);
+fn a_swarm_from_the_directory_of_the_first_release_reaches_the_floor_while_it_serves() {
+    let Some(mut upgrade) = Upgrade::begin(Origin::Stored("0.1.0")) else { return };
     upgrade.replace(0, false);
     upgrade.await_floor(0);
     for (node, is_old) in [(1, false), (0, true), (2, false), (0, false)] {
@@ -222,40 +279,82 @@ fn a_swarm_that_never_finished_an_upgrade_reaches_the_floor_while_it_serves() {
 
 #[test]
 #[ignore = "slow"]
-fn a_swarm_that_the_last_release_has_left_at_the_floor_is_upgraded_put_back_and_finished() {
-    let Some(mut upgrade) = Upgrade::begin(Release::newest(), Some("0.1.0")) else { return };
-    let level = u64::from(Release::newest().level);
-    upgrade.await_floor(0);
-    for (node, is_old) in [(0, false), (1, false), (0, true)] {
-        upgrade.replace(node, is_old);
+fn a_swarm_reaches_the_floor_despite_a_dead_member_which_returns_with_each_release() {
+    let Some(mut upgrade) = Upgrade::begin(Origin::BelowFloor) else { return };
+    upgrade.lab.kill(2);
+    for node in 0..2 {
+        upgrade.lab.stop(node);
+        upgrade.launch(node, None);
+        upgrade.lab.ready(node);
+        upgrade.load.goes_on(SOME);
     }
-    upgrade.assert_levels(FLOOR, &[level, level, NEW]);
-    for node in [2, 0] {
-        upgrade.replace(node, false);
-    }
-    upgrade.assert_levels(FLOOR, &[NEW; 3]);
-    upgrade.finish();
-    upgrade.judge().1.assert_no_error();
+    upgrade.await_floor(1);
+
+    upgrade.launch(2, Release::below_floor().program());
+    upgrade.lab.says(1, "it is older than");
+    upgrade.load.goes_on(SOME);
+    upgrade.lab.kill(2);
+    assert_eq!(format_of(&upgrade.lab, 2), format_at(Origin::BelowFloor.level()));
+
+    upgrade.start(2, true);
+    upgrade.assert_levels(FLOOR, &[Release::newest().level.into(), NEW, NEW]);
+    assert_eq!(format_of(&upgrade.lab, 2), format_at(FLOOR));
+    upgrade.judge();
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_swarm_reaches_the_floor_despite_a_dead_member_and_a_crash_in_the_raise() {
-    let Some(mut upgrade) = Upgrade::begin(Release::at_floor(), Some("0.1.1")) else { return };
-    upgrade.lab.kill_all();
-    // The state after a crash, when the first node has saved the level and told nobody.
-    let format = format!("roundtable data directory, format {FLOOR}\n");
-    std::fs::write(upgrade.lab.data_dir(0).join("format"), format).unwrap();
-    upgrade.lab.programs.retain(|node, _| *node == 2);
-    (0..2).for_each(|node| upgrade.lab.up_durable(node));
-    upgrade.await_floor(1);
-    upgrade.start(2, true);
-    upgrade.assert_levels(FLOOR, &[FLOOR, NEW, NEW]);
+fn the_raise_shuts_out_a_running_member_below_the_floor_until_it_is_upgraded() {
+    let Some(mut upgrade) = Upgrade::begin(Origin::BelowFloor) else { return };
+    upgrade.lab.stop(2);
+    upgrade.launch(2, Release::below_floor().program());
+    upgrade.lab.ready(2);
+    upgrade.load.goes_on(SOME);
+    upgrade.lab.stop(0);
+    upgrade.launch(0, None);
+    // Node 1 runs the last release, which has linked with node 2 so far.
+    upgrade.lab.says(1, "the versions of the two programs differ");
+    upgrade.load.goes_on(SOME);
+    upgrade.lab.kill(2);
+    let levels = [FLOOR, FLOOR, Origin::BelowFloor.level()];
+    assert_eq!([0, 1, 2].map(|node| format_of(&upgrade.lab, node)), levels.map(format_at));
+    upgrade.start(2, false);
+    upgrade.await_floor(2);
     upgrade.judge();
 }
 
-/// Checks that the old version neither joins the finished swarm, nor uses one of its directories.
-fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
+#[test]
+#[ignore = "slow"]
+fn a_swarm_reaches_the_floor_although_all_nodes_are_killed_during_the_raise() {
+    let Some(mut upgrade) = Upgrade::begin(Origin::BelowFloor) else { return };
+    upgrade.lab.stop(0);
+    upgrade.launch(0, None);
+    within(LIMIT, "the raise has begun", || (format_of(&upgrade.lab, 0) == format_at(FLOOR)).then_some(()));
+    upgrade.lab.kill_all();
+    (0..NODES).for_each(|node| upgrade.lab.up_durable(node));
+    upgrade.lab.settled();
+    upgrade.await_floor(1);
+    upgrade.load.goes_on(SOME);
+    upgrade.judge();
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_release_completes_a_raise_that_only_one_node_has_saved() {
+    let Some(mut upgrade) = Upgrade::begin(Origin::BelowFloor) else { return };
+    // The state after a crash, when the first node has saved the level and told nobody.
+    upgrade.lab.kill_all();
+    std::fs::write(upgrade.lab.data_dir(0).join("format"), format_at(FLOOR)).unwrap();
+    (0..NODES).for_each(|node| upgrade.lab.up_durable(node));
+    upgrade.lab.settled();
+    upgrade.await_floor(1);
+    upgrade.load.goes_on(SOME);
+    upgrade.judge();
+}
+
+/// Checks that a release neither joins the finished swarm, nor uses one of its directories.
+fn assert_is_kept_out(mut lab: Lab, release: Release) {
+    let (old, level) = (release.program().unwrap(), release.level);
     let refusal = format!("one has level {level}, and the other's swarm is at level {NEW}");
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
@@ -279,20 +378,21 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
 #[test]
 #[ignore = "slow"]
 fn an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    upgrade_with_faults(Release::newest());
+    upgrade_with_faults(Origin::LastRelease);
 }
 
 #[test]
 #[ignore = "slow"]
-fn from_the_floor_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    upgrade_with_faults(Release::at_floor());
+fn below_the_floor_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Origin::BelowFloor);
 }
 
-fn upgrade_with_faults(release: Release) {
-    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
-    let level = u64::from(release.level);
+fn upgrade_with_faults(origin: Origin) {
+    let Some(mut upgrade) = Upgrade::begin(origin) else { return };
+    let level = u64::from(Release::newest().level);
     // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old version.
     upgrade.start(NODES, false);
+    upgrade.await_floor(NODES);
     for node in 0..NODES {
         upgrade.lab.kill(node);
         upgrade.start(node, false);
@@ -300,7 +400,7 @@ fn upgrade_with_faults(release: Release) {
     assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
     upgrade.lab.gone(NODES);
     upgrade.start(NODES, true);
-    upgrade.assert_levels(level, &[level, NEW, NEW, NEW]);
+    upgrade.assert_levels(origin.level().max(FLOOR), &[level, NEW, NEW, NEW]);
     upgrade.lab.kill(0);
     upgrade.start(0, true);
     for node in [0, NODES] {
@@ -310,11 +410,7 @@ fn upgrade_with_faults(release: Release) {
 
     // The state after a crash of all nodes, when the first has saved the level and told nobody.
     upgrade.lab.kill_all();
-    std::fs::write(
-        upgrade.lab.data_dir(1).join("format"),
-        format!("roundtable data directory, format {NEW}\n"),
-    )
-    .unwrap();
+    std::fs::write(upgrade.lab.data_dir(1).join("format"), format_at(NEW)).unwrap();
     for node in 0..=NODES {
         upgrade.lab.up_durable(node);
     }
@@ -331,88 +427,87 @@ fn upgrade_with_faults(release: Release) {
 #[test]
 #[ignore = "slow"]
 fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
-    dissolve_into_a_swarm_of(Release::newest());
+    dissolve_into_a_swarm_of(Origin::LastRelease);
 }
 
 #[test]
 #[ignore = "slow"]
-fn an_empty_swarm_of_the_new_program_dissolves_into_one_at_the_floor() {
-    dissolve_into_a_swarm_of(Release::at_floor());
+fn an_empty_swarm_of_the_new_program_dissolves_into_one_below_the_floor() {
+    dissolve_into_a_swarm_of(Origin::BelowFloor);
 }
 
-fn dissolve_into_a_swarm_of(release: Release) {
-    let Some(old) = release.program() else { return };
+fn dissolve_into_a_swarm_of(origin: Origin) {
+    let Some(old) = Release::newest().program() else { return };
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.cut(&[0], &[1]);
-    lab.programs.insert(0, old.clone());
-    lab.up_durable(0);
     lab.up_durable(1);
-    lab.ready(0);
+    origin.found(&mut lab).unwrap();
     lab.ready(1);
-    lab.put(0, "key", "kept");
     lab.heal();
     let first = lab.addresses().remove(0);
     lab.stop(1);
     lab.up_durable_with(1, &["--lan", "--open", "--join", &first]);
     lab.says(1, "joined the swarm");
     lab.settled();
-    // Its directory has the old swarm's level.
+    // Its directory has a level that the last release knows.
     lab.stop(1);
     lab.programs.insert(1, old);
     lab.up_durable(1);
     lab.settled();
-    assert_eq!(lab.get(1, "key"), "kept");
+    assert_eq!(lab.get(1, "founded"), "kept");
 }
 
 #[test]
 #[ignore = "slow"]
-fn blocks_move_apart_at_the_floor_and_old_clients_find_them() {
-    let Some(old) = Release::at_floor().program() else { return };
+fn a_stopped_swarm_of_level_one_is_raised_its_blocks_move_apart_and_old_clients_find_them() {
+    let (Some(founder), Some(old)) = (Release::below_floor().program(), Release::newest().program()) else {
+        return;
+    };
     let Some(mut lab) = Lab::bridge(6) else { return };
     let start = |lab: &mut Lab, node: usize| {
         lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
     };
-    lab.programs.extend((0..6).map(|node| (node, old.clone())));
+    lab.programs.extend((0..6).map(|node| (node, founder.clone())));
     copy(&fixture("0.1.0").join("data"), &lab.data_dir(0));
     start(&mut lab, 0);
     lab.ready(0);
-    (1..6).for_each(|node| start(&mut lab, node));
-    lab.settled();
+    for node in 1..6 {
+        start(&mut lab, node);
+        lab.ready(node);
+    }
     let (file, text) = lab.lines(12);
-    let old_cli = |lab: &Lab, words: &[&str]| {
-        let mut command = lab.command(0, &old);
-        command.args(words);
-        let said = Lab::said(command);
+    let output = |lab: &Lab, program: &Path, words: &[&str]| {
+        let said = run(lab, program, words);
         assert_eq!(said.code, Some(0), "{words:?}: {}", said.err);
         said.out
     };
-    assert_eq!(lab.cli(1, &["dataset", "put", "before", &file]).code, Some(0));
-    lab.stop(0);
+    output(&lab, &founder, &["dataset", "put", "before", &file]);
+    lab.kill_all();
+    assert_eq!(format_of(&lab, 0), format_at(1));
     lab.programs.clear();
-    start(&mut lab, 0);
+    (0..6).for_each(|node| start(&mut lab, node));
     lab.settled();
-    old_cli(&lab, &["dataset", "put", "after", &file]);
+    output(&lab, &old, &["dataset", "put", "after", &file]);
     lab.each_has_all_blocks(&[&[0, 1], &[2, 3], &[4, 5]], 2 * 12);
     for name in ["before", "after"] {
-        assert!(old_cli(&lab, &["dataset", "get", name]) == text);
+        assert!(output(&lab, &old, &["dataset", "get", name]) == text);
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn an_upload_lasts_through_an_upgrade_and_the_last_release_reads_files() {
-    upload_during_an_upgrade(Release::newest());
+    upload_during_an_upgrade(Origin::LastRelease);
 }
 
 #[test]
 #[ignore = "slow"]
-fn an_upload_lasts_through_an_upgrade_from_the_floor_and_files_wait_for_its_end() {
-    upload_during_an_upgrade(Release::at_floor());
+fn an_upload_lasts_through_the_raise_to_the_floor_and_files_are_refused_before_it() {
+    upload_during_an_upgrade(Origin::BelowFloor);
 }
 
-fn upload_during_an_upgrade(release: Release) {
-    let Some(mut upgrade) = Upgrade::begin(release, None) else { return };
-    let has_files = Level(release.level).has_files();
+fn upload_during_an_upgrade(origin: Origin) {
+    let Some(mut upgrade) = Upgrade::begin(origin) else { return };
     let (file, text) = upgrade.lab.lines(6);
     let host = upgrade.lab.client_hosts()[1];
     let upload = format!(
@@ -420,27 +515,24 @@ fn upload_during_an_upgrade(release: Release) {
     );
     upgrade.lab.script(0, r#""$0" ticket --save all"#);
     let mut upload = upgrade.lab.start_script(host, "upload", &upload);
-    (0..NODES).for_each(|node| upgrade.replace(node, false));
     let put_zeros = r#"head -c 3000000 /dev/zero | "$0" dataset put zeros -"#;
     let replace = r#"echo | "$0" dataset put other - --replace"#;
-    if has_files {
-        upgrade.lab.script(0, replace);
-    } else {
+    if origin.level() < FLOOR {
         for line in [put_zeros, replace] {
             let refused = upgrade.lab.try_script(0, line);
             assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
         }
+        // A listing of one moment needs no log entry, so it works at any level.
+        assert_eq!(upgrade.lab.cli(0, &["scan", "founded", "--keys-only"]).out, "founded\n");
     }
+    (0..NODES).for_each(|node| upgrade.replace(node, false));
+    upgrade.lab.script(0, replace);
     upgrade.finish();
     std::fs::write(upgrade.lab.file("go"), "").unwrap();
     assert!(upload.ended(LIMIT).success(), "{}", upload.output());
     upgrade.lab.script(0, put_zeros);
     assert!(upgrade.old_cli(&["dataset", "get", "text"]).out == text.repeat(2));
     let zeros = upgrade.old_cli(&["dataset", "get", "zeros"]);
-    if has_files {
-        assert!(zeros.code == Some(0) && zeros.out == "\0".repeat(3_000_000), "{}", zeros.err);
-    } else {
-        assert!(zeros.code == Some(1) && zeros.err.contains("upgrade it"), "{zeros:?}");
-    }
+    assert!(zeros.code == Some(0) && zeros.out == "\0".repeat(3_000_000), "{}", zeros.err);
     upgrade.judge();
 }
