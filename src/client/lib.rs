@@ -150,7 +150,7 @@ pub mod internal {
     pub use crate::handle::testing;
     pub use crate::handle::{Clock, InternalClient, client_over, failure};
     pub use crate::kv::any_kind::AnyChange;
-    pub use crate::kv::atomic_scan::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, ScanFailure, Storage, Wanted};
+    pub use crate::kv::atomic_scan::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, Storage, Wanted};
     pub use crate::kv::bulk::{
         Batches, BulkJob, BulkWrite, MAX_ROUND_BYTES, MAX_ROUND_WRITES, WriteOutcome, keep_failure, shortened,
     };

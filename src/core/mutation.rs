@@ -244,10 +244,6 @@ pub enum Mutation {
     CandidateDoesNotWait,
     /// A leader hands its partition to the owner, although that needs seconds to sync its vote.
     SlowVoterGetsLeadership,
-    /// With older nodes, an atomic scan lists the keys before all partitions record their changes.
-    ListingBeforeLastMark,
-    /// With older nodes, an atomic scan takes a wait that has ended without an answer for a clean check.
-    UnchangedIsClean,
     /// A leader tells a listing that its keys are quiet, although a transaction has prepared a change of one.
     ListingIgnoresPrepared,
     /// A listing doesn't list a partition again whose leader has lost its record of changes.

@@ -10,20 +10,6 @@ use serde::de::DeserializeOwned;
 use crate::codec::{decode, encode};
 use crate::level::Level;
 
-/// The names of what is [retired](crate::codec::Retired): a recorded release knows it, but never sends it.
-const RETIRED: [&str; 10] = [
-    "request Export ",
-    "query Claim ",
-    "watch Events ",
-    "watch Turn ",
-    "Channels Receive ",
-    "Channels Listen ",
-    "request Run ",
-    "Channels Received ",
-    "Channels Noted ",
-    "Work Ran ",
-];
-
 /// The names of the variants and fields in a value, in the order of its encoding.
 fn names(value: &impl Serialize) -> Vec<String> {
     let mut json = Vec::new();
@@ -43,7 +29,10 @@ struct Record {
     lines: String,
 }
 
-/// The records of the last release at the floor, and of the last release.
+/// The kinds of values that are stored in logs. The others are only sent over links.
+const STORED: [&str; 3] = ["action", "config", "entry"];
+
+/// The records of the last release below the floor, whose stored values are still read, and of the last release.
 static RECORDS: LazyLock<[Record; 2]> = LazyLock::new(|| {
     ["0.1.10", "0.2.0"].map(|version| {
         let path = format!("{}/../../tests/data/released/{version}/wire.txt", env!("CARGO_MANIFEST_DIR"));
@@ -55,7 +44,7 @@ static RECORDS: LazyLock<[Record; 2]> = LazyLock::new(|| {
 #[derive(Debug)]
 pub struct Recorded {
     record: &'static Record,
-    /// The level of a log entry, a message, a request or an answer. The record at the floor has only those of log entries.
+    /// The level of a log entry, a message or a request.
     level: Option<Level>,
     /// The encoded value.
     pub bytes: Vec<u8>,
@@ -77,19 +66,21 @@ impl Recorded {
             assert!(!all.is_empty(), "{}: {kind}", record.version);
             all
         };
-        RECORDS.iter().flat_map(of_record).collect()
+        let [_, linked @ ..] = &*RECORDS;
+        let records = if STORED.contains(&kind) { &RECORDS[..] } else { &linked[..] };
+        records.iter().flat_map(of_record).collect()
     }
 
     /// Checks all values of a kind, and returns them.
     pub fn check<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<(T, Option<Level>)> {
         let check = |recorded: Self| {
-            let names = format!("{kind} {} ", recorded.names.join(" "));
-            let value = decode::<T>(&recorded.bytes);
-            let is_retired = RETIRED.iter().any(|it| names.contains(it));
-            assert_eq!(value.is_err(), is_retired, "{}: {names}", recorded.record.version);
-            Some((value.ok().inspect(|value| recorded.assert_is(value))?, recorded.level))
+            let value = decode::<T>(&recorded.bytes).unwrap_or_else(|error| {
+                panic!("{}: {kind} {:?}: {error}", recorded.record.version, recorded.names)
+            });
+            recorded.assert_is(&value);
+            (value, recorded.level)
         };
-        Self::all(kind).into_iter().filter_map(check).collect()
+        Self::all(kind).into_iter().map(check).collect()
     }
 
     /// A name may change to a new one. Another recorded name in its place shows that variants or fields have moved.

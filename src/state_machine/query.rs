@@ -267,11 +267,6 @@ impl Query {
         }
     }
 
-    /// The level that a link needs for the query.
-    pub fn level(&self) -> Level {
-        if matches!(self, Self::Changed(_) | Self::Head { .. }) { Level::SEVEN } else { Level::FLOOR }
-    }
-
     /// Checks that the query is within the limits; call it before sending and before answering.
     ///
     /// # Errors
@@ -454,18 +449,6 @@ pub enum QueryResult {
     Changed(Box<ChangesPage>),
     /// To [`Query::Head`]; `None` if the key is absent.
     Head(Option<KeyHead>),
-}
-
-impl QueryResult {
-    /// The level that a client needs to decode the answer to a query of the floor.
-    pub fn level(&self) -> Level {
-        let with = |level: Level, dataset: &SealedDataset| level.max(dataset.summary.format.level());
-        match self {
-            Self::Dataset(found) => found.iter().fold(Level::FLOOR, with),
-            Self::Datasets { datasets, .. } => datasets.iter().map(|(_, it)| it).fold(Level::FLOOR, with),
-            _ => Level::FLOOR,
-        }
-    }
 }
 
 /// What a key has besides its value.

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use roundtable_core::codec::at_most;
 use roundtable_core::dataset::{BlockId, BlockStamp};
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::level::Level;
 
 /// Maximum number of blocks in a [`BlockRequest::Held`].
 pub const MAX_ASKED_BLOCKS: usize = 4096;
@@ -103,19 +102,6 @@ pub struct BlockCopy {
 impl From<BlockCopy> for BlockRequest {
     fn from(BlockCopy { block, name, checksum, bytes }: BlockCopy) -> Self {
         Self::Put { block, name, checksum, bytes }
-    }
-}
-
-impl BlockRequest {
-    pub(super) fn level(&self) -> Level {
-        match self {
-            Self::Put { .. } | Self::Get { .. } | Self::Held { .. } | Self::GiveUp { .. } => Level::FLOOR,
-            Self::Verify { .. }
-            | Self::Keep { .. }
-            | Self::Poll { .. }
-            | Self::Pass { .. }
-            | Self::Retire { .. } => Level::SEVEN,
-        }
     }
 }
 

@@ -238,9 +238,7 @@ impl Request {
     pub fn level(&self) -> Level {
         match self {
             Self::Write { operation, .. } => operation.level().max(Level::FLOOR),
-            Self::Read { query, .. } => query.level(),
             Self::Node(request) => request.level(),
-            Self::Blocks { request, .. } => request.level(),
             _ => Level::FLOOR,
         }
     }

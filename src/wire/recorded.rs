@@ -1,5 +1,5 @@
-//! Encodings of the releases that this version links with. If a test fails, such a release no longer understands this
-//! version, or stored logs are misread.
+//! Encodings of earlier releases. If a test fails, the last release no longer understands this version, or stored logs
+//! are misread.
 
 use std::fmt::Debug;
 
@@ -24,9 +24,9 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
     data_encoding::HEXLOWER.encode(&bytes)
 }
 
-/// The level that a link needs for a value that was recorded at this level, or at the floor without one.
+/// The level that a link needs for a value that was recorded at this level.
 fn on_link(recorded: Option<Level>) -> Level {
-    recorded.unwrap_or(Level::FLOOR).max(Level::FLOOR)
+    recorded.unwrap().max(Level::FLOOR)
 }
 
 #[test]
@@ -48,15 +48,9 @@ fn each_message_keeps_its_encoding_and_its_level() {
         assert_eq!(message.level(), on_link(level), "{message:?}");
     }
     for (request, level) in Recorded::check::<Request>("request") {
-        // The record at the floor may raise to a level that its release doesn't know.
-        let is_raise = matches!(request, Request::Write { operation: Operation::RaiseLevel { .. }, .. });
-        assert!(is_raise && level.is_none() || request.level() == on_link(level), "{request:?}");
+        assert_eq!(request.level(), on_link(level), "{request:?}");
     }
-    for (response, level) in Recorded::check::<Response>("response") {
-        if let Response::Answer { answer, .. } = response {
-            assert_eq!(answer.level(), on_link(level), "{answer:?}");
-        }
-    }
+    Recorded::check::<Response>("response");
     Recorded::check::<LeaderPenalty>("handicap");
 }
 

@@ -37,7 +37,6 @@ use choice::Choice;
 use known::{Known, Swarm};
 pub(super) use roundtable_client::Client;
 use roundtable_client::connection::{DEFAULT_SWARM, GIVE_A_TICKET};
-use roundtable_client::internal::ScanFailure;
 use roundtable_client::report::units::first_few;
 use roundtable_client::{
     ConnectError, Connection, ConnectionBuilder, Error, LockError, ScanError, StartError,
@@ -356,14 +355,14 @@ impl From<LockError> for Failure {
     }
 }
 
-impl From<ScanFailure> for Failure {
-    fn from(failure: ScanFailure) -> Self {
-        let code = match failure.error {
-            ScanError::Store(error) if !failure.needs_upgrade => return error.into(),
+impl From<ScanError> for Failure {
+    fn from(error: ScanError) -> Self {
+        let code = match error {
+            ScanError::Store(error) => return error.into(),
             ScanError::KeptChanging => Code::Conflict,
             _ => Code::Failed,
         };
-        Self::new(code, failure.to_string())
+        Self::new(code, error.to_string())
     }
 }
 

@@ -61,10 +61,7 @@ impl Preamble {
     /// Asks a swarm for the preamble of its backup.
     pub(super) async fn fetch(client: &Client, view: &SwarmView) -> Result<Self, Error> {
         let tickets = client.saved_tickets().await?;
-        let lineage = match crate::routing::ask_node::ask(client, None, GetLineage).await {
-            Err(Error::Unfinished) => None,
-            lineage => lineage?,
-        };
+        let lineage = crate::routing::ask_node::ask(client, None, GetLineage).await?;
         let addresses = view.holders().filter_map(|member| member.addresses.first().cloned());
         let addresses = addresses.take(MAX_ADDRESSES).collect();
         Ok(Self { tickets, origin: lineage.map(|lineage| Origin { lineage, addresses }) })
@@ -175,11 +172,7 @@ impl Original {
             swarm: client.view().await?.swarm,
             lineage: self.origin.lineage.passed_on(self.swarm).into(),
         };
-        match crate::routing::ask_node::ask(client, None, request).await {
-            // That node records no ancestors, and so refuses no ticket.
-            Err(Error::Unfinished) => Ok(()),
-            added => added,
-        }
+        crate::routing::ask_node::ask(client, None, request).await
     }
 }
 

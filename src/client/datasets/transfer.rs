@@ -15,7 +15,6 @@ use crate::layout::Layout;
 use roundtable_core::access::Rights;
 use roundtable_core::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::Rpc;
@@ -78,12 +77,6 @@ impl BlockTransfer {
         }
         *lock(&self.placement) = (Arc::clone(&found), self.client.internal().now());
         Ok(found)
-    }
-
-    /// Whether the swarm is known to lack datasets of bytes and replacements. Otherwise the name's partition decides.
-    pub(super) fn lacks_files(&self) -> bool {
-        let level = lock(&self.placement).0.level;
-        level >= Level::FLOOR && !level.has_files()
     }
 
     /// Sends a block to its replicas: along a chain, and if that fails, to each one. Returns when a majority of them has
@@ -180,10 +173,7 @@ impl BlockTransfer {
         let mut held = Vec::new();
         for blocks in blocks.chunks(MAX_ASKED_BLOCKS) {
             let numbers = blocks.iter().map(|block| block.number).collect();
-            let answered = match ask(BlockRequest::Keep { dataset: blocks[0].dataset, numbers }).await {
-                Answered::Older => ask(BlockRequest::Held { blocks: blocks.to_vec() }).await,
-                answered => answered,
-            };
+            let answered = ask(BlockRequest::Keep { dataset: blocks[0].dataset, numbers }).await;
             let Ok(confirmed) = answered.held_of(blocks) else { break };
             held.extend(confirmed);
         }
@@ -318,7 +308,6 @@ async fn ask(
             Answered::NotNow
         }
         Ok(Response::Refused(Refusal::Denied(rights))) => Answered::Denied(rights),
-        Ok(Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_))) => Answered::Older,
         Ok(_) => Answered::Never,
         Err(RpcError::NotSent(_)) => {
             rpc.request_link(node, placement.addresses(node));
@@ -350,16 +339,6 @@ async fn verify<F: Future<Output = Answered>>(
             Answered::Yes(BlockResponse::Verified(each)) if each.len() == blocks.len() => {
                 checksums.extend(each);
             }
-            // A member of 0.1.10 checks a block only when it sends it.
-            Answered::Older => {
-                for block in blocks {
-                    checksums.push(match ask(BlockRequest::Get { block: *block }).await {
-                        Answered::Yes(BlockResponse::Block { checksum, .. }) => Some(checksum),
-                        Answered::Yes(_) => None,
-                        other => return Err(other.into_error()),
-                    });
-                }
-            }
             other => return Err(other.into_error()),
         }
     }
@@ -381,8 +360,6 @@ pub(super) enum Answered {
     NotNow,
     /// The node will not do it.
     Never,
-    /// The node, or one that relays to it, runs a version that doesn't know the request.
-    Older,
     /// No node will: the client has only these rights.
     Denied(Rights),
 }

@@ -61,7 +61,7 @@ impl DatasetWriter {
     ) -> Result<Self, DatasetError> {
         let mut keeping = JoinSet::new();
         client.spawn_in(&mut keeping, keep_alive(client.clone(), id));
-        let writer = Self {
+        Ok(Self {
             _keeping: keeping,
             transfer: BlockTransfer::new(client).await?,
             name: name.into(),
@@ -73,8 +73,7 @@ impl DatasetWriter {
             kept: Vec::new(),
             failure: None,
             next: 0,
-        };
-        writer.check_level().map(|()| writer)
+        })
     }
 
     /// If a record turns out too long, the dataset gets [`Format::Bytes`] instead of failing.
@@ -196,18 +195,11 @@ impl DatasetWriter {
         give_up(&self.transfer.client, self.id).await;
     }
 
-    /// Fails before more is sent, if the swarm would refuse the dataset at the end.
-    fn check_level(&self) -> Result<(), DatasetError> {
-        let is_file = self.replaces.is_some() || self.cutter.format() == Format::Bytes;
-        if is_file && self.transfer.lacks_files() { Err(Error::Unfinished.into()) } else { Ok(()) }
-    }
-
     /// Takes some of the bytes, and returns their number.
     fn poll_push(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize, DatasetError>> {
         ready!(self.poll_send(context, MAX_UNDER_WAY))?;
         let bytes = &bytes[..bytes.len().min(MAX_BLOCK_BYTES)];
-        let cut = self.cutter.push(bytes, &mut self.full).map_err(DatasetError::from);
-        self.failure = cut.and_then(|()| self.check_level()).err();
+        self.failure = self.cutter.push(bytes, &mut self.full).err().map(DatasetError::from);
         Poll::Ready(self.failure.clone().map_or(Ok(bytes.len()), Err))
     }
 

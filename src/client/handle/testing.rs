@@ -206,6 +206,11 @@ impl Net {
         lock(&self.0)
     }
 
+    /// Replaces all partitions with empty ones of this level.
+    pub fn reset_to(&self, level: Level) {
+        self.world().partitions.fill(StateMachine::at(level));
+    }
+
     /// Refuses the next `pieces` requests for a piece of an export: the export is gone.
     pub(crate) fn lose_exports(&self, pieces: usize) {
         self.world().gone = pieces;

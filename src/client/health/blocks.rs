@@ -5,14 +5,10 @@
 //! a member restarts, drops a block or finds one damaged. A checkup fetches the counts of all members, and so their
 //! current numbers. It counts a copy only if its member has responded, and with the same number. So an old count can
 //! only understate the copies.
-//!
-//! A member of 0.1.10 has no count. While one runs, a [`Census`] asks for each block instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::HealthScope;
-use crate::datasets::{Census, Evidence};
 use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
@@ -21,8 +17,6 @@ use roundtable_wire::{BlockCount, BlockRefusal, CountBlocks, DatasetTally, PeerB
 
 /// How long a member has to respond. It may take a second to bring its count up to date.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
-/// How long a census for a display may take.
-const CENSUS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Where the blocks of sealed datasets are.
 #[derive(Debug, Clone, Default)]
@@ -42,27 +36,20 @@ pub struct BlockHealth {
 /// A node's count. `Ok(None)`: it has none yet.
 ///
 /// # Errors
-/// [`Error::Unfinished`] if the node runs a version that doesn't count its blocks; or if it doesn't respond.
+/// If the node doesn't respond.
 pub async fn count_of(client: &Client, node: NodeId, afresh: bool) -> Result<Option<BlockCount>, Error> {
-    match client.with_deadline(RESPONSE_LIMIT).internal().ask(node, CountBlocks { afresh }).await {
-        // It runs an older binary, or is reached through one.
-        Err(Error::Refused(_)) => Err(Error::Unfinished),
-        count => Ok(count?.map(|count| *count)),
-    }
+    let count = client.with_deadline(RESPONSE_LIMIT).internal().ask(node, CountBlocks { afresh }).await?;
+    Ok(count.map(|count| *count))
 }
 
 impl BlockHealth {
-    /// Asks these members, which run. A census may take as long as it needs for a stop, which can't do without it.
-    pub(super) async fn look(client: &Client, nodes: &[NodeId], purpose: HealthScope) -> Self {
+    /// Asks these members, which run.
+    pub(super) async fn look(client: &Client, nodes: &[NodeId]) -> Self {
         let mut counts = BTreeMap::new();
         let mut asked = nodes.to_vec();
         for afresh in [false, true] {
             let responses =
                 join_all(ALL_AT_ONCE, asked.iter().map(|node| count_of(client, *node, afresh))).await;
-            if responses.contains(&Err(Error::Unfinished)) {
-                let limit = if purpose == HealthScope::SafeStop { Duration::MAX } else { CENSUS_LIMIT };
-                return Self::by_census(client, nodes, limit).await;
-            }
             counts
                 .extend(asked.iter().zip(responses).filter_map(|(node, count)| Some((*node, count.ok()??))));
             let is_old = |peer: &PeerBlocks| peer.losses.is_some() && !is_current(peer, &counts);
@@ -94,22 +81,6 @@ impl BlockHealth {
             health.datasets.lacking_copies += count.datasets.lacking_copies;
         }
         health
-    }
-
-    async fn by_census(client: &Client, nodes: &[NodeId], limit: Duration) -> Self {
-        let client = &client.with_deadline(RESPONSE_LIMIT);
-        let census = Census::of_all(client, nodes, Evidence::Index, RESPONSE_LIMIT);
-        let Ok(Ok(census)) = tokio::time::timeout(limit, census).await else {
-            return Self { uncounted: nodes.iter().copied().collect(), ..Self::default() };
-        };
-        let mut groups: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-        for (holders, blocks) in &census.holders {
-            for node in holders {
-                let others = holders.iter().copied().filter(|other| other != node).collect();
-                groups.entry(*node).or_default().push((others, *blocks));
-            }
-        }
-        Self { groups, datasets: census.tally(), uncounted: census.silent, ..Self::default() }
     }
 
     /// How many blocks of a node have no copy on another running node.

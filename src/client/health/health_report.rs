@@ -121,7 +121,7 @@ impl HealthReport {
             unless_known(None, purpose.needs(Fact::Dials), dials(client, &view, &all, &here)),
             unless_known(None, purpose.needs(Fact::Hangs), hangs(client, &view, &statuses)),
             unless_known(None, purpose.needs(Fact::Lag), lag::behind(client, &statuses, may_count)),
-            unless_known(None, needs_blocks, boxed(BlockHealth::look(client, &running, purpose))),
+            unless_known(None, needs_blocks, boxed(BlockHealth::look(client, &running))),
         );
         peers.note_dials(&dials);
         hangs.insert(view.node, layout.disk_hangs);

@@ -222,7 +222,7 @@ async fn has_caught_up(
 }
 
 /// Whether the node with this view has the blocks that running members will send it. `statuses` are of those that have
-/// responded just now. A member of 0.1.10 can't tell what it will send.
+/// responded just now.
 async fn has_blocks(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Result<(), Unready> {
     let has_responded = |node: NodeId| statuses.iter().any(|status| status.node == node);
     // All members of a large swarm may start at once, so each asks all others only if there may be datasets.
@@ -234,7 +234,7 @@ async fn has_blocks(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) 
     for (node, response) in others.into_iter().zip(responses) {
         match response {
             Ok(Some(count)) => counts.push(count),
-            Err(error) if error == Error::Unfinished || !has_responded(node) => {}
+            Err(_) if !has_responded(node) => {}
             Ok(None) | Err(_) => return Err(Unready::Uncounted(node)),
         }
     }

@@ -44,9 +44,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_net::Rpc;
 use roundtable_state_machine::{Query, QueryResult};
-use roundtable_wire::{
-    Ancestry, Consistency, GetLineage, Listed as _, MemberView, Refusal, Request, Response,
-};
+use roundtable_wire::{Ancestry, Consistency, GetLineage, Listed as _, MemberView, Request, Response};
 use tracing::warn;
 
 /// Timeout of the question where a swarm comes from.
@@ -172,10 +170,7 @@ pub async fn descent_at(
     swarm: SwarmId,
     wanted: &BTreeSet<SwarmId>,
 ) -> Option<Ancestry> {
-    let lineage = match rpc.call(node, GetLineage.into(), CONTENTS_TIMEOUT).await.ok()? {
-        Response::Refused(Refusal::Unfinished) => None,
-        response => GetLineage::answer_in(response)?,
-    };
+    let lineage = GetLineage::answer_in(rpc.call(node, GetLineage.into(), CONTENTS_TIMEOUT).await.ok()?)?;
     Some(lineage.unwrap_or_default().descent(swarm, wanted))
 }
 

@@ -50,7 +50,6 @@ use roundtable_core::access::{Rights, TicketId};
 use roundtable_core::codec::decode;
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
@@ -493,11 +492,6 @@ impl Responder {
         (&self.link.address, self.link.peer.credentials.ticket)
     }
 
-    /// The level of the caller's link.
-    pub fn level(&self) -> Level {
-        self.link.peer.level
-    }
-
     /// The caller; `None`: its link has ended, perhaps because it was shut out.
     pub fn caller(&self) -> Option<NodeId> {
         let is_out = self.link.refuses_requests.load(Ordering::Relaxed) || lock(&self.link.pending).closed;
@@ -867,7 +861,8 @@ mod tests {
         let node = NodeId::from_public_key([1; 32]);
         let ticket = TicketId([0; 32]);
         let credentials = roundtable_core::access::Credentials { node, ticket, knows: None, at_ms: 0 };
-        let peer = Peer { role, instance: [0; 16], credentials, level: Level::LATEST };
+        let peer =
+            Peer { role, instance: [0; 16], credentials, level: roundtable_core::level::Level::LATEST };
         Link::new(peer, Rights::Admin, String::new(), true, &QueueBudget::new(1 << 20))
     }
 

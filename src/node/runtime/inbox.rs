@@ -101,13 +101,7 @@ pub(crate) enum Respond {
 impl Respond {
     pub(crate) fn send(self, response: Response) {
         match self {
-            Self::There(responder) => match &response {
-                Response::Answer { answer, .. } if answer.level() > responder.level() => {
-                    let why = "a dataset is stored as bytes, which this client is too old for: upgrade it";
-                    responder.send(encode(&Response::Refused(Refusal::BadRequest(why.to_owned()))));
-                }
-                _ => responder.send(encode(&response)),
-            },
+            Self::There(responder) => responder.send(encode(&response)),
             // The caller may have given up.
             Self::Here(caller) => drop(caller.send(response)),
             Self::RenewalBatch(others, at) => others.put(at, response.into()),

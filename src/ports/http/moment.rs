@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpState;
 use super::response::{Answer, JSON, Problem, whole};
-use roundtable_client::internal::{Item, ScanFailure, Storage, Wanted};
+use roundtable_client::internal::{Item, Storage, Wanted};
 use roundtable_client::report::json::entry_json;
 use roundtable_client::{Client, ScanError};
 
@@ -112,12 +112,12 @@ fn too_large(what: &str) -> Problem {
     ))
 }
 
-impl From<ScanFailure> for Problem {
-    fn from(failure: ScanFailure) -> Self {
-        match failure.error {
+impl From<ScanError> for Problem {
+    fn from(error: ScanError) -> Self {
+        match error {
             ScanError::Store(error) => error.into(),
-            ScanError::KeptChanging => Self::new(StatusCode::CONFLICT, failure.to_string()),
-            _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, failure.to_string()),
+            ScanError::KeptChanging => Self::new(StatusCode::CONFLICT, error.to_string()),
+            _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::workloads::listings::Listings;
 use crate::world::network::LinkConditions;
 use crate::world::program::Upgrade;
 use crate::{Feature, Scenario};
-use roundtable_client::internal::{Item, ScanFailure, Storage, Wanted};
+use roundtable_client::internal::{Item, Storage, Wanted};
 use roundtable_client::{Client, ScanError};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
@@ -105,18 +105,18 @@ struct Unlimited;
 
 impl Storage for Unlimited {
     type Block = Vec<Item>;
-    type Error = ScanFailure;
+    type Error = ScanError;
 
-    fn keep(&mut self, items: Vec<Item>, _: usize) -> Result<Vec<Item>, ScanFailure> {
+    fn keep(&mut self, items: Vec<Item>, _: usize) -> Result<Vec<Item>, ScanError> {
         Ok(items)
     }
 
-    fn take(&mut self, items: Vec<Item>) -> Result<Vec<Item>, ScanFailure> {
+    fn take(&mut self, items: Vec<Item>) -> Result<Vec<Item>, ScanError> {
         Ok(items)
     }
 }
 
-async fn count(client: &Client, wanted: Wanted) -> Result<usize, ScanFailure> {
+async fn count(client: &Client, wanted: Wanted) -> Result<usize, ScanError> {
     Ok(client.internal().list_at_one_moment(&wanted, || Unlimited).await?.count())
 }
 

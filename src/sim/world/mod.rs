@@ -750,13 +750,6 @@ impl World {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.asked.insert((node, request_id), asker);
-        if self
-            .machines
-            .get(&node)
-            .is_some_and(|machine| request.level() > machine.program.binary.max(Level::FLOOR))
-        {
-            return self.respond(node, request_id, Response::Refused(Refusal::Unfinished));
-        }
         self.with(node, |protocol, now| protocol.request(request_id, Box::new(request), now));
     }
 

@@ -6,7 +6,6 @@ use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::{BlockRefusal, Refusal};
 use roundtable_core::codec::at_most;
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 
 /// Maximum number of groups in a count. Further blocks are counted as if they had no other copy.
@@ -22,7 +21,6 @@ pub struct CountBlocks {
 
 impl NodeCall for CountBlocks {
     type Output = Option<Box<BlockCount>>;
-    const LEVEL: Level = Level::SEVEN;
 
     /// A node's service of blocks takes this request, so only a member without one gets here, as in the simulator.
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {

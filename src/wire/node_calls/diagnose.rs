@@ -8,7 +8,6 @@ use super::{MAX_SHOWN_MEMBERS, Member, NodeCall};
 use crate::Refusal;
 use roundtable_core::codec::at_most;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 
 /// The most rivals that a node remembers.
@@ -33,7 +32,6 @@ pub struct Reinstate;
 impl NodeCall for Reinstate {
     type Output = bool;
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::SEVEN;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<bool, Refusal> {
         Ok(member.reinstate())

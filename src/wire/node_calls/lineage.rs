@@ -79,7 +79,6 @@ pub struct GetLineage;
 
 impl NodeCall for GetLineage {
     type Output = Option<Lineage>;
-    const LEVEL: Level = Level::SEVEN;
 
     /// A node's runtime takes this request, so only a member without one gets here, as in the simulator.
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
@@ -98,7 +97,6 @@ pub struct AddLineage {
 
 impl NodeCall for AddLineage {
     type Output = ();
-    const LEVEL: Level = Level::SEVEN;
 
     /// As with [`GetLineage`].
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<(), Refusal> {

@@ -9,7 +9,6 @@ use super::{Labels, MAX_LABELS_BYTES, MAX_SHOWN_MEMBERS, Member, NodeCall, NodeN
 use crate::Refusal;
 use roundtable_core::codec::{at_most, encode};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::member::MAX_ADDRESSES;
 use roundtable_core::time::Timestamp;
 
@@ -73,7 +72,6 @@ impl ChangeLabels {
 impl NodeCall for ChangeLabels {
     type Output = Labels;
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::SEVEN;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Labels, Refusal> {
         member.change_labels(&self, now)

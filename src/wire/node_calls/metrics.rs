@@ -33,7 +33,6 @@ pub struct CountCacheHits;
 
 impl NodeCall for CountCacheHits {
     type Output = u64;
-    const LEVEL: roundtable_core::level::Level = roundtable_core::level::Level::SEVEN;
 
     /// Only a node's runtime knows its clients.
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<u64, Refusal> {

@@ -92,8 +92,5 @@ fn main() {
     record!("handicap", 100, LeaderPenalty, |_| None);
     record!("message", 500_000, Message, |message| Some(message.level()));
     record!("request", 4_000_000, Request, |request| Some(request.level()));
-    record!("response", 4_000_000, Response, |response| match response {
-        Response::Answer { answer, .. } => Some(answer.level()),
-        _ => None,
-    });
+    record!("response", 4_000_000, Response, |_| None);
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use roundtable_core::level::Level;
-use roundtable_state_machine::StateMachine;
 use roundtable_wire::{Response, RpcError};
 
 /// A node that gives these answers, the last one first.
@@ -35,15 +34,14 @@ async fn a_change_that_is_denied_after_a_lost_answer_may_have_been_made() {
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_the_floor_and_then_names_the_way_there() {
     let net = Net::new();
-    let set_level = |level| net.world().partitions.fill(StateMachine::at(level));
     let (client, began) = (net.client(), Instant::now());
-    set_level(Level::TWO);
+    net.reset_to(Level::TWO);
     let refused = client.register("key", "").await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("below level 7: upgrade its nodes"), "{refused}");
     assert!(began.elapsed() >= client.internal().deadline());
     let raise = async {
         sleep(client.internal().deadline() / 2).await;
-        set_level(Level::FLOOR);
+        net.reset_to(Level::FLOOR);
     };
     assert!(tokio::join!(client.register("key", "").into_future(), raise).0.is_ok());
 }

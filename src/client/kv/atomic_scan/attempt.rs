@@ -11,7 +11,7 @@ use rand::RngExt as _;
 use tokio::time::sleep;
 
 use super::runs::{Listing, RunWriter, Runs, Storage};
-use super::{ScanError, ScanFailure, Wanted};
+use super::{ScanError, Wanted};
 use crate::handle::{Client, Error};
 use crate::kv::listing::{ListOptions, other_databases, sorted};
 use crate::kv::watch::linearizable;
@@ -26,9 +26,9 @@ use roundtable_state_machine::{
 };
 
 /// Partitions that are asked at the same time.
-pub(super) const CONCURRENT_PARTITIONS: usize = 64;
+const CONCURRENT_PARTITIONS: usize = 64;
 /// The backoff of a listing that can't succeed now, less a random part.
-pub(super) const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// The time between two rounds while pages are fetched. A leader forgets all but its latest changes.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The most pages of changes that a round fetches from one partition.
@@ -50,8 +50,6 @@ pub(super) enum Stop<E> {
     TooFew {
         listed: usize,
     },
-    /// A node of the last release leads a partition, or is on the way to its leader.
-    OlderLeader,
     Failed(E),
 }
 
@@ -121,7 +119,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
         runs.merge(selection)
     }
 
-    pub(super) async fn back_off(&self, pauses: &mut Backoff) {
+    async fn back_off(&self, pauses: &mut Backoff) {
         let jitter = lock(&self.client.shared.router.rng).random_range(0.5..1.0);
         sleep(pauses.advance().mul_f64(jitter)).await;
     }
@@ -155,7 +153,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
             }
             if rounds >= MIN_ROUNDS && client.internal().now() >= until {
                 let error = if is_listed { ScanError::KeptChanging } else { ScanError::Unconfirmed };
-                return Err(Stop::Failed(ScanFailure::from(error).into()));
+                return Err(Stop::Failed(error.into()));
             }
             if !is_listed && lock(&self.state).parts.values().all(|part| part.bookmark.is_some()) {
                 self.list_and_drain().await?;
@@ -235,7 +233,6 @@ impl<'a, S: Storage> Attempt<'a, S> {
                     parts.extend(halves.map(|half| (half, Part::default())));
                     return Ok(Round { is_quiet: false, lease: Duration::ZERO });
                 }
-                Err(Error::Unfinished) => return Err(Stop::OlderLeader),
                 Err(error) => return Err(failed(error)),
             };
             let is_quiet = page.activity == Activity::Quiet;
@@ -278,7 +275,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
     }
 
     /// Fetches the pages of the partitions that are not listed.
-    pub(super) async fn list(&self) -> Result<(), S::Error> {
+    async fn list(&self) -> Result<(), S::Error> {
         let mut partitions = Vec::new();
         let generation = {
             let mut state = lock(&self.state);

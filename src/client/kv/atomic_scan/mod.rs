@@ -23,14 +23,10 @@
 //! **Exception.** Each partition expires keys by its own clock, and an expiry doesn't keep a round from being quiet.
 //!
 //! - `attempt`: the rounds;
-//! - `runs`: the reader's copy;
-//! - `older`: the method for leaders of the last release.
+//! - `runs`: the reader's copy.
 
 mod attempt;
-mod older;
 mod runs;
-
-use std::fmt;
 
 pub use runs::{Item, Listing, Storage};
 
@@ -74,32 +70,6 @@ impl ScanError {
             Self::KeptChanging | Self::Unconfirmed => true,
             Self::TooLarge => false,
             Self::Store(error) => error.is_retryable(),
-        }
-    }
-}
-
-/// A [`ScanError`], with what a user can do about it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScanFailure {
-    /// Why the scan has failed.
-    pub error: ScanError,
-    /// Whether a node of an older version was the cause.
-    pub needs_upgrade: bool,
-}
-
-impl<E: Into<ScanError>> From<E> for ScanFailure {
-    fn from(error: E) -> Self {
-        Self { error: error.into(), needs_upgrade: false }
-    }
-}
-
-impl fmt::Display for ScanFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const UPGRADE: &str = "until all nodes are upgraded and `roundtable upgrade finish` has run";
-        match &self.error {
-            error if !self.needs_upgrade => error.fmt(f),
-            ScanError::Store(_) => write!(f, "only database 0 can be listed at one moment {UPGRADE}"),
-            error => write!(f, "{error}, and a busy prefix can't be listed at one moment {UPGRADE}"),
         }
     }
 }
@@ -152,7 +122,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ScanError::TooLarge`] beyond 64 MiB. [`ScanError::KeptChanging`] if the deadline passes once more after the keys
-    /// were listed. That is likely on a busy prefix while a node still runs version 0.1.10, which holds no writer back.
+    /// were listed.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -171,8 +141,8 @@ impl Client {
         let listing = boxed(client.internal().list_at_one_moment(&wanted, InMemory::default)).await;
         let mut all = Vec::new();
         let mut bytes = 0;
-        for found in listing.map_err(|failure| failure.error)? {
-            let (key, entry) = found.map_err(|failure| failure.error)?;
+        for found in listing? {
+            let (key, entry) = found?;
             bytes += PageSize::of_entry(&key.name, entry.value.len());
             if bytes > MAX_ATOMIC_SCAN_BYTES {
                 return Err(ScanError::TooLarge);
@@ -197,11 +167,9 @@ impl InternalClient<'_> {
             match boxed(attempt.run()).await {
                 Ok(()) => return attempt.finish(),
                 Err(Stop::TooFew { listed }) => limit = Some(listed.saturating_mul(2)),
-                Err(Stop::OlderLeader) => break,
                 Err(Stop::Failed(error)) => return Err(error),
             }
         }
-        Box::pin(older::list(self.client, wanted, storage)).await
     }
 }
 
@@ -213,15 +181,15 @@ struct InMemory {
 
 impl Storage for InMemory {
     type Block = Vec<Item>;
-    type Error = ScanFailure;
+    type Error = ScanError;
 
-    fn keep(&mut self, items: Vec<Item>, bytes: usize) -> Result<Vec<Item>, ScanFailure> {
+    fn keep(&mut self, items: Vec<Item>, bytes: usize) -> Result<Vec<Item>, ScanError> {
         self.bytes += bytes;
         // The second half is for keys that are fetched again.
-        if self.bytes > 2 * MAX_ATOMIC_SCAN_BYTES { Err(ScanError::TooLarge.into()) } else { Ok(items) }
+        if self.bytes > 2 * MAX_ATOMIC_SCAN_BYTES { Err(ScanError::TooLarge) } else { Ok(items) }
     }
 
-    fn take(&mut self, block: Vec<Item>) -> Result<Vec<Item>, ScanFailure> {
+    fn take(&mut self, block: Vec<Item>) -> Result<Vec<Item>, ScanError> {
         Ok(block)
     }
 }

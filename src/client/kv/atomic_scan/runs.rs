@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::mem::take;
 
-use super::ScanFailure;
+use super::ScanError;
 use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use roundtable_state_machine::{Entry, Key, PageSize, Selection};
@@ -25,7 +25,7 @@ pub trait Storage: Send {
     /// Stands for items that are kept.
     type Block: Send;
     /// Why a listing has failed.
-    type Error: From<ScanFailure> + From<Error> + Send;
+    type Error: From<ScanError> + From<Error> + Send;
 
     /// Keeps items that take about so many bytes of memory.
     ///

@@ -20,6 +20,7 @@ use roundtable_core::access::Rights;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
 use roundtable_core::sync::lock;
+use roundtable_net::Rpc;
 use roundtable_state_machine::{Key, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use roundtable_wire::{Refusal, Request, Response, RpcError};
 

@@ -153,9 +153,6 @@ impl Call<'_> {
             }
             // Only a request for a piece of an export gets this refusal.
             Refusal::NoExport => NextStep::Fail(unexpected()),
-            Refusal::Unfinished if matches!(&self.action, Action::Read { query, .. } if query.level() > Level::FLOOR) => {
-                NextStep::Fail(Error::Unfinished)
-            }
             // The partition is about to be raised to the level of its swarm.
             Refusal::Unfinished => {
                 let is_newer = matches!(&self.action, Action::Write(it) if it.level() > Level::FLOOR);

@@ -69,17 +69,6 @@ impl<'a> Wait<'a> {
         self.0.run().await
     }
 
-    /// Waits for one slice of this length, and retries until a leader responds. All slices share one deadline.
-    pub(crate) async fn run_slice(&mut self, length: Duration) -> Result<CallOutcome, Error> {
-        if self.0.remaining().is_zero() {
-            return Err(Error::TimedOut);
-        }
-        self.end_after(length);
-        self.0.retries.last_error = Error::TimedOut;
-        self.0.tried.in_round.clear();
-        self.0.run().await
-    }
-
     /// Lets the wait end after one slice of this length, instead of at the deadline.
     fn end_after(&mut self, slice: Duration) {
         if let Action::Wait { state, .. } = &mut self.0.action {

@@ -41,7 +41,7 @@ impl PipelineStore<'_> {
             Ok(QueryResult::Head(head)) if head.is_none_or(|head| head.ttl_ms != Some(0)) => {
                 Ok(Some(reply(head)))
             }
-            Ok(_) | Err(Error::Unfinished) => Ok(None),
+            Ok(_) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -165,10 +165,6 @@ impl Repair {
     }
 
     async fn handle(&mut self, outcome: Outcome) {
-        // A member of 0.1.10 marks no block as departing, so the drop also rests on the same ring as before.
-        if matches!(outcome, Outcome::Verified(_)) {
-            self.look().await;
-        }
         let Some(ledger) = &mut self.ledger else { return };
         let now = self.client.internal().now();
         if outcome.changes_store() {

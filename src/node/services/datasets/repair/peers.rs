@@ -58,8 +58,6 @@ impl RepairContext {
 #[derive(Debug, Clone)]
 pub(super) enum Polled {
     State(BlockState),
-    /// The member runs 0.1.10, which has no stamp.
-    Older,
     Silent,
 }
 
@@ -88,8 +86,6 @@ enum Contact {
 pub(super) struct Peer {
     contact: Contact,
     stamp: Option<BlockStamp>,
-    /// When its responses about blocks were last discarded.
-    known_since: Timestamp,
     /// Why it takes no blocks.
     pub(super) refusal: Option<BlockRefusal>,
     /// The dataset at which the last failed copy to it has stopped.
@@ -110,7 +106,6 @@ impl Peer {
         Self {
             contact: Contact::Unpolled,
             stamp: None,
-            known_since: Timestamp::ZERO,
             refusal: None,
             stopped_at: None,
             cursor: None,
@@ -155,33 +150,21 @@ impl Peer {
     pub(super) fn note_poll(&mut self, polled: &Polled, now: Timestamp) -> Outdated {
         self.polled_at = Some(now);
         self.backoff.advance();
-        let stamp = match polled {
-            Polled::Silent => {
-                self.note_silence(now);
-                return Outdated::Nothing;
-            }
-            Polled::Older => None,
-            Polled::State(state) => Some(state.stamp),
+        let Polled::State(state) = polled else {
+            self.note_silence(now);
+            return Outdated::Nothing;
         };
-        let outdated = match (self.stamp, stamp) {
-            (Some(old), Some(new)) if old == new => Outdated::Nothing,
-            (Some(old), Some(new)) if old.losses == new.losses => Outdated::Lacks,
-            (None, None) if now.since(self.known_since) < ROUTINE_INTERVAL => Outdated::Lacks,
+        let outdated = match self.stamp.replace(state.stamp) {
+            Some(old) if old == state.stamp => Outdated::Nothing,
+            Some(old) if old.losses == state.stamp.losses => Outdated::Lacks,
             _ => Outdated::Everything,
         };
-        if outdated == Outdated::Everything {
-            self.known_since = now;
-            self.refusal = None;
-        }
-        if let Polled::State(state) = polled {
-            self.refusal.clone_from(&state.refusal);
-            self.cursor = Some(state.cursor);
-            if outdated != Outdated::Nothing {
-                self.backoff.reset();
-            }
+        self.refusal.clone_from(&state.refusal);
+        self.cursor = Some(state.cursor);
+        if outdated != Outdated::Nothing {
+            self.backoff.reset();
         }
         self.contact = Contact::Responds;
-        self.stamp = stamp;
         outdated
     }
 

@@ -18,7 +18,7 @@ use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use roundtable_storage::{BlockIndex, BlockStore};
-use roundtable_wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Refusal, Request, Response};
+use roundtable_wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Request, Response};
 use tracing::{debug, info};
 
 /// Timeout of a request about blocks, unless a block is on its way.
@@ -46,7 +46,6 @@ impl Worker {
             Task::Poll { peer, cursor } => {
                 let polled = match self.call(peer, BlockRequest::Poll { cursor }).await {
                     Some(Response::Blocks(BlockResponse::State(state))) => Polled::State(*state),
-                    Some(Response::Refused(Refusal::Unfinished)) => Polled::Older,
                     _ => Polled::Silent,
                 };
                 Outcome::Polled { peer, polled }

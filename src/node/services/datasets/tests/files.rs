@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::*;
 use roundtable_client::{DatasetReader, Error};
-use roundtable_core::level::Level;
+use roundtable_core::level::{BELOW_FLOOR, Level};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -143,16 +143,26 @@ async fn replaced_datasets_give_way_to_a_new_one_and_the_oldest_goes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_the_upgrade_is_finished_files_are_refused_and_the_writer_sends_each_copy() {
-    let members = Members { level: Level::FLOOR, ..Members::new() };
+async fn below_the_floor_files_are_refused_and_leave_no_blocks_and_the_writer_sends_each_copy() {
+    let members = Members { level: Level::SIX, ..Members::new() };
+    members.net.reset_to(Level::SIX);
     let (client, _repairing) = (members.client(), members.repair());
-    let (dataset, unfinished) = (client.dataset("file"), DatasetError::Store(Error::Unfinished));
-    assert_eq!(dataset.replace(Format::Lines).await.unwrap_err(), unfinished);
-    assert_eq!(dataset.create(Format::Bytes).await.unwrap_err(), unfinished);
-    let mut writer = dataset.create(Format::Lines).await.unwrap().or_bytes();
-    assert_eq!(writer.write(&vec![0; MAX_BLOCK_BYTES + 1]).await.unwrap_err(), unfinished);
     write(&client, "text", "one\n").await;
     assert_eq!(Vec::from_iter(lock(&members.sent).iter().map(|(from, _)| *from)), [None; 3]);
+
+    let dataset = client.dataset("file");
+    let refused = DatasetError::Store(Error::Refused(BELOW_FLOOR.to_owned()));
+    for writer in [dataset.replace(Format::Lines).await, dataset.create(Format::Bytes).await] {
+        let mut writer = writer.unwrap();
+        writer.write(b"two\n").await.unwrap();
+        assert_eq!(writer.finish().await.unwrap_err(), refused);
+        assert_eq!(dataset.info().await.unwrap(), None);
+        let last_put = lock(&members.requests).iter().rev().find_map(|(_, request)| match request {
+            BlockRequest::Put { block, .. } => Some(*block),
+            _ => None,
+        });
+        members.wait_until(|members| members.holders(last_put.unwrap()).is_empty()).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
