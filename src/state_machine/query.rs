@@ -43,7 +43,8 @@ pub enum Query {
         #[serde(with = "roundtable_core::codec::bytes")]
         key: Vec<u8>,
     },
-    /// The partition's keys with a prefix, in the order of their bytes. Answered by [`QueryResult::Page`].
+    /// The partition's keys with a prefix, in the order of their bytes. Answered by [`QueryResult::Page`]. Only
+    /// clients of 0.2.0 send it; later ones send [`List`](Self::List).
     Scan {
         /// The common prefix of the keys.
         #[serde(with = "roundtable_core::codec::bytes")]
@@ -91,7 +92,8 @@ pub enum Query {
     /// What a client needs to begin a transaction whose home this is. Answered by [`QueryResult::HomeClock`].
     HomeClock,
     /// The partition's keys without their values, in the order of their checksums (CRC-32C). So 32 bits say where a
-    /// page begins, whatever was written or deleted in between. Answered by [`QueryResult::Keys`].
+    /// page begins, whatever was written or deleted in between. Answered by [`QueryResult::Keys`]. Only clients of 0.2.0
+    /// send it; later ones send [`KeysWith`](Self::KeysWith).
     Keys {
         /// Start with this checksum.
         from: u32,
@@ -121,7 +123,7 @@ pub enum Query {
         /// The key.
         key: Key,
     },
-    /// [`Keys`](Self::Keys) for any database.
+    /// [`Keys`](Self::Keys) for any database. Only clients of 0.2.0 send it.
     KeysIn {
         /// The database.
         database: Database,

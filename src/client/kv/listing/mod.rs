@@ -243,12 +243,18 @@ impl InternalClient<'_> {
         limit: u32,
     ) -> Result<map::Page<Entry>, Error> {
         let read = |answer| {
-            if let QueryResult::Page { entries, more } = answer { Some((entries, more)) } else { None }
+            if let QueryResult::Listed { entries, next } = answer {
+                Some((entries, next.is_some()))
+            } else {
+                None
+            }
         };
         let client = self.of_all_kinds();
+        let size = PageSize { entries: limit, bytes: u32::MAX };
         let mut after = after.to_vec();
         loop {
-            let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
+            let query =
+                Query::List { prefix: prefix.to_vec(), after: after.clone(), size, with_values: true };
             let (mut entries, more) = client.read_page(partition, &after, &query, read).await?;
             after = entries.last().map_or_default(|(key, _)| key.clone());
             entries.retain(|(_, entry)| self.client.can_show(entry));

@@ -114,7 +114,13 @@ struct Merge {
 impl Merge {
     async fn begin(client: Client, prefix: Vec<u8>, options: ListOptions) -> Result<Self, Error> {
         let ListOptions { after, limit, names_only, budget, partitions } = options;
-        Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 }.check()?;
+        Query::List {
+            prefix: prefix.clone(),
+            after: after.clone(),
+            size: PageSize::new(0, 0),
+            with_values: false,
+        }
+        .check()?;
         let part = |partition| Part { partition, held: VecDeque::new(), rest: Some(Rest::default()) };
         let partitions = match partitions {
             Some(partitions) => partitions,

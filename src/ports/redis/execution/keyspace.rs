@@ -93,14 +93,10 @@ impl PipelineStore<'_> {
         limit: u32,
     ) -> Result<Page, Error> {
         let client = &self.client()?;
+        // A query can't carry a prefix that is longer than any key, and the caller filters the keys anyway.
+        let prefix = if prefix.len() <= MAX_KEY_BYTES { prefix } else { &[] };
         let read = |part| async move {
-            let query = match database {
-                _ if (1..=MAX_KEY_BYTES).contains(&prefix.len()) => {
-                    Query::KeysWith { database, prefix: prefix.to_vec(), from, limit, kind }
-                }
-                Database::FIRST => Query::Keys { from, limit, kind },
-                database => Query::KeysIn { database, from, limit, kind },
-            };
+            let query = Query::KeysWith { database, prefix: prefix.to_vec(), from, limit, kind };
             client.internal().read_at(part, query).await
         };
         let mut all = Vec::new();
