@@ -28,8 +28,6 @@ pub(crate) struct Grow {
     /// Double the partitions until there are at least N; does nothing if there are N already
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     to: Option<u32>,
-    #[arg(long = "force", hide = true)]
-    _force: bool,
 }
 
 impl Command for Grow {
