@@ -13,15 +13,11 @@
 //! follows the raise as it would follow a finish, and then refuses the members that are too old for it.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use crate::Output;
 use crate::swarm::JoinedMember;
-use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
-use roundtable_ring::Host;
-use roundtable_wire::{Description, MemberMetadata, Message, NodeName};
 
 impl JoinedMember {
     /// The level of the swarm, as it is on this node's disk.
@@ -67,73 +63,6 @@ impl JoinedMember {
             self.placement.mark_stale();
             self.repeat_metadata();
             self.placement.reconcile_soon(now);
-        }
-    }
-
-    /// A member has told its facts.
-    pub(crate) fn hear_metadata(&mut self, from: NodeId, metadata: MemberMetadata, now: Timestamp) {
-        self.finish(metadata.level);
-        self.hear_growth(metadata.growth, now);
-        let would_win = |known: &&Host| known.start >= metadata.host.start && **known != metadata.host;
-        if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
-            self.ask_to_refute(from, known.clone());
-        }
-        self.note_host(from, metadata.host.clone(), metadata.name.clone());
-        if self.peers.is_stopping(from) {
-            self.hear_stop(from);
-        }
-        if self.metadata.hear(from, metadata) {
-            self.placement.reconcile_soon(now + crate::swarm::STEP_INTERVAL);
-        }
-    }
-
-    /// Tells all linked members this node's facts.
-    pub(crate) fn repeat_metadata(&mut self) {
-        for node in self.peers.linked().collect::<Vec<_>>() {
-            self.tell_metadata(node);
-        }
-    }
-
-    /// Notes this node's Redis port, and returns those of the linked members.
-    pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
-        if self.metadata.set_redis(own) {
-            self.repeat_metadata();
-        }
-        self.peers.linked().filter_map(|node| Some((node, self.metadata.redis_of(node)?))).collect()
-    }
-
-    pub(crate) fn tell_metadata(&mut self, to: NodeId) {
-        if !self.members.is_listening() {
-            self.tell_policy(to);
-            let profile = self.profiles.about(self.id, [self.me]);
-            self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
-            let message = Message::Metadata { swarm: self.id, metadata: self.metadata.own().clone() };
-            self.outputs.push_back(Output::Send { to, message });
-        }
-    }
-
-    /// This node and the others that have told a name.
-    pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
-        let own = self.metadata.own().name.iter().map(|name| (&self.me, name));
-        let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
-        known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
-    }
-
-    pub(crate) fn describe(&self) -> Description {
-        let level_of =
-            |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
-        let partitions = self.driver.replicas().filter_map(level_of).collect();
-        Description {
-            program: self.metadata.binary(),
-            metadata: self.metadata.own().clone(),
-            partitions,
-            hosts: self
-                .hosts
-                .current(&self.metadata, &self.links, &self.members, &self.peers)
-                .into_iter()
-                .collect(),
-            disk_hangs: self.disk_hangs(),
-            has_older_clients: false,
         }
     }
 }

@@ -167,6 +167,13 @@ impl KnownHosts {
 }
 
 impl JoinedMember {
+    /// This node and the others that have told a name.
+    pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
+        let own = self.metadata.own().name.iter().map(|name| (&self.me, name));
+        let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
+        known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
+    }
+
     /// Continues with what this node knew about the members before it restarted.
     pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts, notes: MemberNotes) {
         if let Some(before) = hosts.remove(&self.me) {

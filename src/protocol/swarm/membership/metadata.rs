@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use super::peers::Peers;
-use crate::ProtocolConfig;
-use crate::swarm::KnownMembers;
+use crate::swarm::{JoinedMember, KnownMembers};
+use crate::{Output, ProtocolConfig};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
@@ -13,7 +13,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_replication::{GroupStatus, MultiRaft};
 use roundtable_ring::{Growth, Host};
-use roundtable_wire::MemberMetadata;
+use roundtable_wire::{Description, MemberMetadata, Message};
 
 #[derive(Debug)]
 pub(crate) struct KnownMetadata {
@@ -137,5 +137,67 @@ impl KnownMetadata {
             driver.raise_level(partition, level, now);
         }
         is_due
+    }
+}
+
+impl JoinedMember {
+    /// A member has told its facts.
+    pub(crate) fn hear_metadata(&mut self, from: NodeId, metadata: MemberMetadata, now: Timestamp) {
+        self.finish(metadata.level);
+        self.hear_growth(metadata.growth, now);
+        let would_win = |known: &&Host| known.start >= metadata.host.start && **known != metadata.host;
+        if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
+            self.ask_to_refute(from, known.clone());
+        }
+        self.note_host(from, metadata.host.clone(), metadata.name.clone());
+        if self.peers.is_stopping(from) {
+            self.hear_stop(from);
+        }
+        if self.metadata.hear(from, metadata) {
+            self.placement.reconcile_soon(now + crate::swarm::STEP_INTERVAL);
+        }
+    }
+
+    /// Tells all linked members this node's facts.
+    pub(crate) fn repeat_metadata(&mut self) {
+        for node in self.peers.linked().collect::<Vec<_>>() {
+            self.tell_metadata(node);
+        }
+    }
+
+    /// Notes this node's Redis port, and returns those of the linked members.
+    pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
+        if self.metadata.set_redis(own) {
+            self.repeat_metadata();
+        }
+        self.peers.linked().filter_map(|node| Some((node, self.metadata.redis_of(node)?))).collect()
+    }
+
+    pub(crate) fn tell_metadata(&mut self, to: NodeId) {
+        if !self.members.is_listening() {
+            self.tell_policy(to);
+            let profile = self.profiles.about(self.id, [self.me]);
+            self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
+            let message = Message::Metadata { swarm: self.id, metadata: self.metadata.own().clone() };
+            self.outputs.push_back(Output::Send { to, message });
+        }
+    }
+
+    pub(crate) fn describe(&self) -> Description {
+        let level_of =
+            |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
+        let partitions = self.driver.replicas().filter_map(level_of).collect();
+        Description {
+            program: self.metadata.binary(),
+            metadata: self.metadata.own().clone(),
+            partitions,
+            hosts: self
+                .hosts
+                .current(&self.metadata, &self.links, &self.members, &self.peers)
+                .into_iter()
+                .collect(),
+            disk_hangs: self.disk_hangs(),
+            has_older_clients: false,
+        }
     }
 }
