@@ -38,7 +38,9 @@ async fn a_write_waits_for_the_floor_and_then_names_the_way_there() {
     net.reset_to(Level::TWO);
     let refused = client.register("key", "").await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("below level 7: upgrade its nodes"), "{refused}");
-    assert!(began.elapsed() >= client.internal().deadline());
+    // It stops in time for the response to its last attempt, so the refusal is definite.
+    let left = client.internal().deadline().saturating_sub(began.elapsed());
+    assert!((500..1500).contains(&left.as_millis()), "{left:?}");
     let raise = async {
         sleep(client.internal().deadline() / 2).await;
         net.reset_to(Level::FLOOR);

@@ -153,13 +153,7 @@ impl Call<'_> {
             }
             // Only a request for a piece of an export gets this refusal.
             Refusal::NoExport => NextStep::Fail(unexpected()),
-            // The partition is about to be raised to the level of its swarm.
-            Refusal::Unfinished => {
-                let is_newer = matches!(&self.action, Action::Write(it) if it.level() > Level::FLOOR);
-                self.retries.last_error = if is_newer { Error::Unfinished } else { Error::below_floor() };
-                self.outage.clear();
-                NextStep::BackOff
-            }
+            Refusal::Unfinished => self.on_level_too_low(),
             Refusal::BadRequest(reason) => {
                 // The view may be the cause, so the next call requests a new one.
                 router.mark_stale(partition.swarm);
@@ -179,6 +173,17 @@ impl Call<'_> {
         self.outage.clear();
         let follows_key = matches!(self.action.target(), Target::Key) && self.pinned_to.is_none();
         if follows_key { NextStep::Reroute } else { NextStep::Fail(Error::Split) }
+    }
+
+    /// Handles a partition that is below the level of the request, and may be about to be raised. A write gives up while
+    /// there is still time for a response: an attempt that the deadline cuts off would have an unknown outcome.
+    fn on_level_too_low(&mut self) -> NextStep {
+        let is_newer = matches!(&self.action, Action::Write(it) if it.level() > Level::FLOOR);
+        self.retries.last_error = if is_newer { Error::Unfinished } else { Error::below_floor() };
+        self.outage.clear();
+        let next_round = self.retries.backoff.pause() + ATTEMPT_TIMEOUT.min(self.options.timeout / 2);
+        let gives_up = self.action.is_write() && !self.retries.maybe_applied && self.remaining() < next_round;
+        if gives_up { NextStep::Fail(self.retries.last_error.clone()) } else { NextStep::BackOff }
     }
 
     /// Handles a key that another client holds. A write gives up if one more round would end after the deadline: that
