@@ -5,7 +5,6 @@ use std::path::Path;
 use crate::local::settings::how_to_start;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::connection::GIVE_A_TICKET;
-use roundtable_client::internal::ScanFailure;
 use roundtable_client::{ConnectError, Error, LockError, ScanError, StartError};
 
 /// An error of the library, with advice for the command line in place of that for programs.
@@ -81,14 +80,14 @@ impl From<LockError> for Failure {
     }
 }
 
-impl From<ScanFailure> for Failure {
-    fn from(failure: ScanFailure) -> Self {
-        let code = match failure.error {
-            ScanError::Store(error) if !failure.needs_upgrade => return error.into(),
+impl From<ScanError> for Failure {
+    fn from(error: ScanError) -> Self {
+        let code = match error {
+            ScanError::Store(error) => return error.into(),
             ScanError::KeptChanging => Code::Conflict,
             _ => Code::Failed,
         };
-        Self::new(code, failure.to_string())
+        Self::new(code, error.to_string())
     }
 }
 

@@ -8,18 +8,16 @@
 //! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
 //!
 //! **The floor.** A swarm below [`Level::FLOOR`] takes the same steps up to that level, without being asked. Its leaders
-//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good.
+//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good. That
+//! is safe, because every binary that can link with a member at the floor knows that level. A binary with a lower floor
+//! follows the raise as it would follow a finish, and then refuses the members that are too old for it.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use crate::Output;
 use crate::swarm::JoinedMember;
-use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
-use roundtable_ring::Host;
-use roundtable_wire::{Description, MemberMetadata, Message, NodeName};
 
 impl JoinedMember {
     /// The level of the swarm, as it is on this node's disk.
@@ -37,7 +35,7 @@ impl JoinedMember {
     /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
     /// keeps its format, and a binary that is too old for a link can take this node's place again.
     pub(crate) fn raise_to_floor(&mut self, now: Timestamp) {
-        if self.level() >= Level::FLOOR || !self.metadata.keeps_floor() {
+        if self.level() >= self.metadata.floor() {
             return;
         }
         let mut members = BTreeSet::new();
@@ -54,7 +52,7 @@ impl JoinedMember {
         members.retain(|node| !self.members.is_given_up(*node));
         let linked = members.iter().filter(|node| **node == self.me || self.peers.is_linked(**node));
         if 2 * linked.count() > members.len() {
-            self.finish(Level::FLOOR);
+            self.finish(self.metadata.floor());
         }
     }
 
@@ -65,73 +63,6 @@ impl JoinedMember {
             self.placement.mark_stale();
             self.repeat_metadata();
             self.placement.reconcile_soon(now);
-        }
-    }
-
-    /// A member has told its facts.
-    pub(crate) fn hear_metadata(&mut self, from: NodeId, metadata: MemberMetadata, now: Timestamp) {
-        self.finish(metadata.level);
-        self.hear_growth(metadata.growth, now);
-        let would_win = |known: &&Host| known.start >= metadata.host.start && **known != metadata.host;
-        if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
-            self.ask_to_refute(from, known.clone());
-        }
-        self.note_host(from, metadata.host.clone(), metadata.name.clone());
-        if self.peers.is_stopping(from) {
-            self.hear_stop(from);
-        }
-        if self.metadata.hear(from, metadata) {
-            self.placement.reconcile_soon(now + crate::swarm::STEP_INTERVAL);
-        }
-    }
-
-    /// Tells all linked members this node's facts.
-    pub(crate) fn repeat_metadata(&mut self) {
-        for node in self.peers.linked().collect::<Vec<_>>() {
-            self.tell_metadata(node);
-        }
-    }
-
-    /// Notes this node's Redis port, and returns those of the linked members.
-    pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
-        if self.metadata.set_redis(own) {
-            self.repeat_metadata();
-        }
-        self.peers.linked().filter_map(|node| Some((node, self.metadata.redis_of(node)?))).collect()
-    }
-
-    pub(crate) fn tell_metadata(&mut self, to: NodeId) {
-        if !self.members.is_listening() {
-            self.tell_policy(to);
-            let profile = self.profiles.about(self.id, [self.me]);
-            self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
-            let message = Message::Metadata { swarm: self.id, metadata: self.metadata.own().clone() };
-            self.outputs.push_back(Output::Send { to, message });
-        }
-    }
-
-    /// This node and the others that have told a name.
-    pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
-        let own = self.metadata.own().name.iter().map(|name| (&self.me, name));
-        let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
-        known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
-    }
-
-    pub(crate) fn describe(&self) -> Description {
-        let level_of =
-            |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
-        let partitions = self.driver.replicas().filter_map(level_of).collect();
-        Description {
-            program: self.metadata.binary(),
-            metadata: self.metadata.own().clone(),
-            partitions,
-            hosts: self
-                .hosts
-                .current(&self.metadata, &self.links, &self.members, &self.peers)
-                .into_iter()
-                .collect(),
-            disk_hangs: self.disk_hangs(),
-            has_older_clients: false,
         }
     }
 }
