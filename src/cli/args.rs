@@ -26,6 +26,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<service::Service>("service"),
             command::<access::invite::Invite>("invite"),
             command::<access::login::Login>("login"),
+            command::<access::Ticket>("ticket"),
             guide::<chat::Chat>("chat"),
         ],
     ),
@@ -40,6 +41,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<keys::scan::Scan>("scan"),
             command::<keys::txn::Txn>("txn"),
             command::<keys::watch::Watch>("watch"),
+            command::<locks::register::Register>("register"),
         ],
     ),
     (
@@ -59,7 +61,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
         ],
     ),
     (
-        "Look",
+        "Inspect",
         &[
             command::<inspect::dashboard::Dashboard>("dashboard"),
             command::<inspect::status::Status>("status"),
@@ -71,6 +73,10 @@ const COMMANDS: &[(&str, &[Entry])] = &[
         &[
             command::<admin::backup::Backup>("backup"),
             command::<admin::restore::Restore>("restore"),
+            command::<admin::import_export::Export>("export"),
+            command::<admin::import_export::Import>("import"),
+            command::<admin::label::Label>("label"),
+            command::<admin::policy::Remove>("remove"),
             command::<admin::recover::Recover>("recover"),
             command::<inspect::doctor::Doctor>("doctor"),
         ],
@@ -79,12 +85,8 @@ const COMMANDS: &[(&str, &[Entry])] = &[
 
 /// Commands for which the overview has no line left. It only names them.
 const UNLISTED: &[Entry] = &[
-    command::<locks::register::Register>("register"),
     command::<locks::shards::Shards>("shards"),
     command::<keys::ttl::Ttl>("ttl"),
-    command::<admin::import_export::Export>("export"),
-    command::<admin::import_export::Import>("import"),
-    command::<access::Ticket>("ticket"),
     command::<access::Revoke>("revoke"),
     command::<access::Expel>("expel"),
     command::<access::Secret>("secret"),
@@ -96,9 +98,7 @@ const UNLISTED: &[Entry] = &[
     command::<nodes::serve::Serve>("serve"),
     command::<admin::upgrade::Upgrade>("upgrade"),
     command::<admin::grow::Grow>("grow"),
-    command::<admin::policy::Remove>("remove"),
     command::<admin::policy::Replicas>("replicas"),
-    command::<admin::label::Label>("label"),
     command::<admin::verify::Verify>("verify"),
     command::<admin::reinstate::Reinstate>("reinstate"),
     command::<help::version::Version>("version"),
@@ -260,7 +260,7 @@ fn overview(root: &clap::Command) -> String {
         root.get_subcommands().map(clap::Command::get_name).filter(|name| !has_line(name)).collect();
     text += &wrapped("More", more.join(", ").split(' ').map(str::to_owned));
     let options = root.get_arguments().filter_map(|option| Some(format!("--{}", option.get_long()?)));
-    let explains = "(`roundtable help COMMAND` explains all)".to_owned();
+    let explains = "(see `roundtable help COMMAND`)".to_owned();
     text += wrapped("Options", options.chain([explains])).trim_end();
     text + "{after-help}\n"
 }
@@ -418,7 +418,7 @@ mod tests {
     #[test]
     fn the_overview_fits_a_screen() {
         let help = rejected("--help");
-        assert!(help.lines().count() <= 40, "{help}");
+        assert!(help.lines().count() <= 46, "{help}");
         assert!(help.lines().all(|line| line.chars().count() <= WIDTH), "{help}");
         assert_eq!(help, rejected("help"));
     }
@@ -470,6 +470,16 @@ mod tests {
         let readme = include_str!("../../README.md");
         for Entry { name, .. } in UNLISTED {
             assert!(!readme.contains(&format!("roundtable {name} ")), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_overview_has_a_line_for_everyday_commands() {
+        let help = rejected("--help");
+        let (lines, _) = help.split_once("\nMore").expect("more");
+        let names: Vec<&str> = lines.lines().filter_map(|line| line.get(9..)?.split(' ').next()).collect();
+        for name in ["register", "export", "import", "ticket", "remove", "label"] {
+            assert!(names.contains(&name), "{name}");
         }
     }
 

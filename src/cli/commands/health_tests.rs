@@ -306,6 +306,20 @@ async fn each_problem_is_shown_everywhere_or_left_out_for_a_reason() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_begins_with_whether_reads_and_writes_work() {
+    for (fault, line) in [
+        (None, "reads and writes work: the only partition has a leader"),
+        (Some(Fault::Dead), "reads and writes work: the only partition has a leader"),
+        (Some(Fault::TwoDead), "reads and writes fail in 1 of 1 partition: there is no quorum"),
+        (Some(Fault::FullMemory), "reads work, but writes that need more memory fail in 1 of 1 partition"),
+    ] {
+        let text = shown(Place::Members, &Nodes::with(fault).1).await;
+        assert_eq!(text.lines().next(), Some(line), "{text}");
+        assert!(!text.contains("level"), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_disk_that_hangs_is_not_called_full() {
     for (fault, words) in [(Fault::FullDisk, "is full, so"), (Fault::HangingDisk, "hangs, so")] {
         for place in [Place::Members, Place::Doctor, Place::Service] {

@@ -105,10 +105,12 @@ impl Known {
         self.save(choice)?;
         let Some(current) = after.current().filter(|current| *current != ours) else { return Ok(None) };
         let theirs = current.described();
-        let switch =
-            format!("To use the swarm {} without --swarm, run {}.", ours.described(), self.how_to_use(ours));
+        let switch = format!("To switch to the swarm {}, run {}.", ours.described(), self.how_to_use(ours));
         Ok(Some(if after.meant(None, None).is_ok() {
-            format!("commands stay with the current swarm {theirs}. {switch}")
+            format!(
+                "the current swarm is still {theirs}. Commands use it unless --swarm or ROUNDTABLE_SWARM names \
+                 another. {switch}"
+            )
         } else {
             format!(
                 "the current swarm is {theirs}, so commands that name no swarm fail while a node of another swarm `default` runs. {switch}"

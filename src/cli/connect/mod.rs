@@ -64,7 +64,7 @@ pub(crate) struct Global {
     #[command(flatten)]
     _target: Target,
 
-    /// Print answers as text or as JSON
+    /// Print results as text or as JSON
     #[arg(
         long,
         global = true,

@@ -23,8 +23,8 @@ use roundtable_client::{Error, KeyChange, MemberEvent, MemberEvents};
 use roundtable_net::Net;
 
 /// What a watch says when it reaches only nodes that refuse it.
-const STRANGER: &str = "a node that doesn't accept this watch's secret answers in place of its swarm: reconnecting. If the \
-                        swarm was set up anew, start the watch again with a new ticket or login.";
+const STRANGER: &str = "a node that doesn't accept this watch's secret answers in place of its swarm: reconnecting. If \
+    the swarm was created again, start the watch again with a new ticket or login.";
 
 /// A watch that can go on after an outage.
 pub(crate) trait Watching: Send {

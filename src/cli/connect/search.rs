@@ -59,7 +59,7 @@ impl Search {
 
     fn with_address(self) -> String {
         format!(
-            "the address that `roundtable invite` shows there, as {} ADDRESS beside the code",
+            "the address that `roundtable invite` shows there, as {} ADDRESS in addition to the code",
             self.guest.option()
         )
     }

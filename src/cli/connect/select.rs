@@ -11,7 +11,7 @@ use roundtable_core::id::NodeId;
 pub(crate) fn nearest(session: &Session) -> Result<NodeId, Failure> {
     session
         .linked_node()
-        .ok_or_else(|| Failure::new(Code::Unreachable, "no node answers; `roundtable up` starts one"))
+        .ok_or_else(|| Failure::new(Code::Unreachable, "no node responds; `roundtable up` starts one"))
 }
 
 /// The member that `text` means.
@@ -35,11 +35,11 @@ pub(crate) fn choose(text: &str, nodes: impl Iterator<Item = NodeId>) -> Result<
     match nodes.filter(|node| fits(text, *node)).collect::<Vec<_>>().as_slice() {
         [node] => Ok(*node),
         [] => Err(Failure::other(format!(
-            "no member is called `{text}`, or has an id that ends so; `roundtable members` lists them"
+            "no member is called `{text}`, and no member's id ends with it; `roundtable members` lists the members"
         ))),
         several => {
             let shown: Vec<String> = several.iter().map(|node| name(*node)).collect();
-            Err(Failure::other(format!("`{text}` fits several members: give one of {}", shown.join(", "))))
+            Err(Failure::other(format!("`{text}` matches several members: give one of {}", shown.join(", "))))
         }
     }
 }
@@ -71,8 +71,8 @@ pub(crate) fn failure_of(session: &Session, node: NodeId, error: Error) -> Failu
         return error.into();
     }
     let message = format!(
-        "{} does not answer, and nothing was changed: it has stopped, or is cut off; `roundtable members` shows what the \
-         swarm does without it, and `roundtable remove` takes it out for good",
+        "{} does not respond, so nothing was changed. It has stopped or is cut off. `roundtable members` shows the \
+         state of the swarm, and `roundtable remove` removes the node permanently.",
         name(node)
     );
     Failure::new(Code::Unreachable, message)
@@ -81,7 +81,7 @@ pub(crate) fn failure_of(session: &Session, node: NodeId, error: Error) -> Failu
 /// The failure after a node was told to stop and may have done so.
 pub(crate) fn no_answer() -> Failure {
     let message =
-        "no answer came in time: the node may be stopping; `roundtable members` shows whether it is alive";
+        "no response in time: the node may be stopping; `roundtable members` shows whether it is alive";
     Failure::new(Code::Unknown, message)
 }
 

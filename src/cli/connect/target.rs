@@ -31,7 +31,7 @@ const PARENT_VARIABLE: &str = "ROUNDTABLE_PARENT_SWARM";
 // Which swarm to use, and how to reach it. No doc comment: clap would show it as the program's description.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// Connect to a node elsewhere, by its address (192.168.1.7:7400) or ticket (rt1...); repeatable. @FILE reads the
+    /// Connect to a remote node by its address (192.168.1.7:7400) or ticket (rt1...); repeatable. @FILE reads the
     /// ticket from a file, and - from standard input
     #[arg(
         long,
@@ -55,7 +55,7 @@ pub(crate) struct Target {
     )]
     pub(crate) swarm: String,
 
-    /// File with the swarm's secret; `ROUNDTABLE_SECRET` may hold the secret itself
+    /// File with the swarm's secret; alternatively, put the secret itself in `ROUNDTABLE_SECRET`
     #[arg(long, global = true, value_name = "FILE", env = "ROUNDTABLE_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: Option<PathBuf>,
 

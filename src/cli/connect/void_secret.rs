@@ -60,13 +60,13 @@ pub(super) fn of_watch(rejections: Rejections, view: Option<&SwarmView>) -> Opti
     let with_data = view?.members.iter().filter(|it| it.holds_data() && it.state != MemberState::Left);
     (rejections.unknown > with_data.count() / 2).then(|| {
         let why =
-            "the secret is void, because the nodes don't know it, as after a restore without --tickets.";
+            "the secret is no longer valid: the nodes don't know it, perhaps after a restore without --tickets.";
         Failure::new(Code::Unreachable, format!("{why} {START_AGAIN}"))
     })
 }
 
 fn outdated() -> Failure {
-    let why = "the secret is void, because the swarm has a new one.";
+    let why = "the secret is no longer valid, because the swarm has a new one.";
     Failure::new(Code::Unreachable, format!("{why} {START_AGAIN}"))
 }
 

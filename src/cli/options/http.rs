@@ -13,7 +13,7 @@ use roundtable_ports::tls::Certificate;
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]
 pub(crate) struct Http {
-    /// Answer over HTTP: a live page, metrics, health and keys; by default at 127.0.0.1:7480 or the next free port
+    /// Serve HTTP: a live page, metrics, health checks and keys; by default at 127.0.0.1:7480 or the next free port
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -30,10 +30,10 @@ pub(crate) struct Http {
 // Who may use it. No doc comment, as above.
 #[derive(Debug, Args)]
 pub(crate) struct Guard {
-    /// File with the token that HTTP requests must bear; by default a new one at each start
+    /// File with the token that HTTP requests must include; by default a new token at each start
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_HTTP_TOKEN_FILE", hide_env_values = true)]
     http_token_file: Option<PathBuf>,
-    /// Also answer HTTP requests for this host name, not only for this machine's addresses; repeatable
+    /// Also accept HTTP requests for this host name, not only for this machine's addresses; repeatable
     #[arg(
         long,
         value_name = "NAME",

@@ -18,7 +18,7 @@ use roundtable_ports::tls::Certificate;
 #[derive(Debug, Args)]
 #[expect(clippy::struct_field_names, reason = "they are the names of the options")]
 pub(crate) struct Redis {
-    /// Answer Redis clients, by default at 127.0.0.1:6379 or the next free port
+    /// Accept Redis clients, by default at 127.0.0.1:6379 or the next free port
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -28,10 +28,10 @@ pub(crate) struct Redis {
         default_missing_value = "127.0.0.1"
     )]
     redis: Option<Address>,
-    /// File with the password that Redis clients must give; needed if other machines can reach the address
+    /// File with the password that Redis clients must give; required if other machines can reach the address
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_REDIS_PASSWORD_FILE", hide_env_values = true)]
     redis_password_file: Option<PathBuf>,
-    /// Without a password, serve the Redis clients of all accounts of this machine, not only yours and root's
+    /// Without a password, accept Redis clients from every account on this machine, not only from yours and root
     #[arg(long, env = "ROUNDTABLE_REDIS_ALL_ACCOUNTS", hide_env_values = true)]
     redis_all_accounts: bool,
     /// Time limit of a Redis command; by default 2500ms. Keep it below the timeout of your clients

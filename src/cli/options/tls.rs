@@ -10,7 +10,7 @@ use roundtable_ports::tls::Certificate;
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]
 pub(crate) struct Tls {
-    /// Speak only TLS to Redis and HTTP clients, with the certificate chain in this PEM file; a renewed file takes
+    /// Require TLS from Redis and HTTP clients, with the certificate chain in this PEM file; a renewed file takes
     /// effect without a restart
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_TLS_CERT", hide_env_values = true)]
     tls_cert: Option<PathBuf>,

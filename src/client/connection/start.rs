@@ -106,8 +106,8 @@ pub enum StartError {
     HoldsData,
     /// The data directory holds a part of a backup.
     #[error(
-        "{path} holds only a part of a backup. Repeat `roundtable up --restore FILE` with the same file, or begin \
-         anew with an empty --data-dir, or with --new instead of --data-dir."
+        "{path} holds only a part of a backup. Repeat `roundtable up --restore FILE` with the same file, or start \
+         again with an empty --data-dir, or with --new instead of --data-dir."
     )]
     HalfRestored {
         /// The directory.

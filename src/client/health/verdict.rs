@@ -28,6 +28,8 @@ pub struct Health {
     pub zone: Option<DomainVerdict>,
     /// A warning if the others lack the memory to rebuild a node that is lost.
     pub no_room: Option<String>,
+    /// Whether each machine has only one node with data.
+    has_node_per_machine: bool,
 }
 
 /// Whether any one machine, or any one zone, may stop.
@@ -64,14 +66,18 @@ impl HealthReport {
         let machine = by_zones.unwrap_or_else(|| reports.verdict(Domain::Machine));
         let no_room =
             room::warning(statuses, layout.replicas.get()).filter(|_| matches!(node, MayStop::Any(_)));
-        Health { node, machine, zone, no_room }
+        let has_node_per_machine = machine.count == reports.present().count();
+        Health { node, machine, zone, no_room, has_node_per_machine }
     }
 }
 
 impl Health {
-    /// Lines of text; the last is about nodes. If a node is needed, that says it all.
+    /// Lines of text; the last is about nodes. It stands alone if no node may stop, and machines get a line only if
+    /// their verdict adds something to it.
     pub fn text(&self) -> String {
-        let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node.at_once() > 0);
+        let is_same = self.has_node_per_machine && self.machine.at_once == self.node.at_once();
+        let machine = (!is_same).then_some(&self.machine);
+        let domains = self.zone.iter().chain(machine).filter(|_| self.node.at_once() > 0);
         let lines = self.no_room.iter().chain(domains.map(|verdict| &verdict.text));
         lines.flat_map(|line| [line.as_str(), "\n"]).collect::<String>() + &self.node.text()
     }
@@ -312,6 +318,13 @@ mod tests {
             );
             assert_eq!(health.beside(json!({}))["any_one_zone"], Value::Null);
         }
+    }
+
+    #[test]
+    fn machines_with_one_node_each_need_no_line_of_their_own() {
+        let health = health("abc", "", true);
+        assert_eq!(health.text(), "any one node may stop now: every partition keeps a quorum");
+        assert_eq!(health.beside(json!({}))["any_one_machine"]["reason"], "any one machine may stop now");
     }
 
     #[test]

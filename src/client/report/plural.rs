@@ -2,7 +2,7 @@
 
 use super::units;
 
-/// `1 key`, `52_110 keys`, `2 log entries`.
+/// `1 key`, `52,110 keys`, `2 log entries`.
 pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
     let count = count.try_into().unwrap_or(u64::MAX);
     let number = units::count(count);
@@ -26,6 +26,6 @@ mod tests {
     fn only_one_is_singular() {
         let texts =
             [counted(0, "key"), counted(1, "record"), counted(52_110, "key"), counted(2, "log entry")];
-        assert_eq!(texts, ["0 keys", "1 record", "52_110 keys", "2 log entries"]);
+        assert_eq!(texts, ["0 keys", "1 record", "52,110 keys", "2 log entries"]);
     }
 }

@@ -137,13 +137,13 @@ pub fn bytes(bytes: u64) -> String {
     format!("{amount:.1} {}", UNITS[unit])
 }
 
-/// Formats a count in groups of three digits: `52_110`.
+/// Formats a count in groups of three digits: `52,110`.
 pub fn count(count: u64) -> String {
     let digits = count.to_string();
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
         if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push('_');
+            text.push(',');
         }
         text.push(digit);
     }
@@ -319,8 +319,8 @@ mod tests {
         assert_eq!(bytes(1_572_864), "1.5 MiB");
         assert_eq!(count(0), "0");
         assert_eq!(count(999), "999");
-        assert_eq!(count(52_110), "52_110");
-        assert_eq!(count(1_000_000), "1_000_000");
+        assert_eq!(count(52_110), "52,110");
+        assert_eq!(count(1_000_000), "1,000,000");
     }
 
     #[test]

@@ -39,8 +39,9 @@ const NO_TEXT: [(&[u8], &str); 7] = [
     (b"\0\0\xfe\xff", "UTF-32: save it as UTF-8"),
 ];
 
-const WITHOUT_MARK: &str = "this is no text, or UTF-16 without a byte order mark: save it as UTF-8, or give `sort` and \
-    `job run` the option `--encoding utf-16le` or `utf-16be`";
+const WITHOUT_MARK: &str = "this is not text, or it is UTF-16 without a byte order mark: save it as UTF-8";
+/// The advice of callers that let the user name an encoding.
+const OR_NAME_IT: &str = ", or give `--encoding utf-16le` or `--encoding utf-16be`";
 
 /// Unpacks and decodes a text while it is read. Never waits for more than the line that it is asked for.
 #[expect(missing_debug_implementations, reason = "its source has none")]
@@ -56,11 +57,16 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// If the source fails, or is a kind of file that is no text.
     pub fn new(source: impl Read + Send + 'a) -> io::Result<Self> {
-        Self::with_encoding(source, None)
+        Self::open(source, None, "")
     }
 
     /// As [`Reader::new`], for a text that is in the `named` form of UTF-16 unless it has a byte order mark.
     pub fn with_encoding(source: impl Read + Send + 'a, named: Option<Encoding>) -> io::Result<Self> {
+        Self::open(source, named, OR_NAME_IT)
+    }
+
+    /// `advice` is appended to the error for UTF-16 without a byte order mark.
+    fn open(source: impl Read + Send + 'a, named: Option<Encoding>, advice: &str) -> io::Result<Self> {
         let mut source: Box<dyn Read + Send + 'a> = Box::new(source);
         let mut head = first_bytes(&mut source)?;
         let is_packed = head.starts_with(GZIP);
@@ -73,7 +79,7 @@ impl<'a> Reader<'a> {
         }
         let named = named.filter(|named| matches!(named, Encoding::Utf16Le | Encoding::Utf16Be));
         let encoding = match Encoding::of_mark(&head).or(named) {
-            None if has_wide_line_end(&head) => return Err(invalid(WITHOUT_MARK)),
+            None if has_wide_line_end(&head) => return Err(invalid(format!("{WITHOUT_MARK}{advice}"))),
             encoding => encoding.unwrap_or_default(),
         };
         let head = head.strip_prefix(encoding.mark()).unwrap_or(&head).to_vec();

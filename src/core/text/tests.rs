@@ -21,7 +21,9 @@ fn utf16_without_a_mark_is_read_only_by_its_name() {
     for (name, bytes) in
         [("utf-16le", utf16("北京\n", u16::to_le_bytes)), ("utf-16be", utf16("北京\n", u16::to_be_bytes))]
     {
-        assert!(all(&bytes).unwrap_err().to_string().contains("--encoding"));
+        assert!(all(&bytes).unwrap_err().to_string().ends_with("save it as UTF-8"));
+        let unnamed = Reader::with_encoding(&bytes[..], None).err().unwrap();
+        assert!(unnamed.to_string().contains("--encoding"), "{unnamed}");
         let reader = Reader::with_encoding(&bytes[..], name.parse().ok()).unwrap();
         assert_eq!(reader.bytes(9).unwrap(), "北京\n".as_bytes());
     }

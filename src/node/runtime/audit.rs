@@ -25,6 +25,10 @@ impl Runtime {
         now: Timestamp,
     ) {
         let link = if let Respond::There(link) = respond { Some(link) } else { None };
+        // A node that was started to restore a backup reports that itself.
+        if link.is_none() && self.inbox.restoring.is_under_way() {
+            return;
+        }
         let is_member = link.is_none_or(|link| matches!(link.rights(), Rights::Member));
         let Some(act) = act(request, is_member) else { return };
         let who = link.map_or("this process".to_owned(), |link| {

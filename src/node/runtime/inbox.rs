@@ -236,6 +236,7 @@ pub(crate) struct Inbox {
     pub(crate) last_iteration: Arc<LastIteration>,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) has_given_way: Arc<AtomicBool>,
+    pub(crate) restoring: Arc<crate::data::restoring::Restoring>,
 }
 
 /// When the node's task last ran, in microseconds of a clock that counts suspended time.
@@ -262,6 +263,7 @@ pub(crate) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
     let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
     let refusals = Arc::default();
     let has_given_way = Arc::default();
+    let restoring = Arc::default();
     let inlet = Inlet {
         inputs: sender,
         links: Arc::clone(&links),
@@ -272,12 +274,12 @@ pub(crate) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
         local_bytes: Arc::new(Semaphore::new(MAX_QUEUED_LOCAL_BYTES as usize)),
         last_iteration: Arc::clone(&last_iteration),
         services,
-        restoring: Arc::default(),
+        restoring: Arc::clone(&restoring),
         has_given_way: Arc::clone(&has_given_way),
         warnings: Arc::default(),
         refusals: Arc::clone(&refusals),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, refusals, has_given_way })
+    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, refusals, has_given_way, restoring })
 }
 
 impl Inlet {

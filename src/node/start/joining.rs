@@ -142,7 +142,8 @@ impl Start {
             ),
             Creation::Expecting(_) if self.options.expect.is_none() => format!(
                 "this node was given its secret, so its swarm may exist on another machine: it {waits}, or for a second \
-                 new node. To create a swarm of one, give `NodeBuilder::expect` the number 1, at the first start only."
+                 new node. To create a swarm of one, give `NodeBuilder::expect` the number 1. A node with a \
+                 `data_dir` needs that only at its first start, and a node in memory at every start."
             ),
             Creation::Expecting(nodes) => format!(
                 "this node {waits}, or until {nodes} new nodes have met. Start the others, with the same secret."

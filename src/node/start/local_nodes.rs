@@ -206,7 +206,7 @@ impl LocalNodes {
             });
             tracing::warn!(
                 "this node has taken the secret of a member that started later on this machine, and joins its swarm. \
-                 Tickets and codes that this node gave out before are void: get new ones."
+                 Tickets and codes that this node gave out before are no longer valid: get new ones."
             );
         }
     }

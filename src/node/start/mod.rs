@@ -231,7 +231,8 @@ impl NodeBuilder {
     /// swarm's other nodes on this machine; else a new random one.
     ///
     /// Other machines may have a swarm with this secret. So on a network, a new node creates the swarm only when it has
-    /// met another new node that would hold data. For a swarm of one, [`expect`](Self::expect) one node at its first start.
+    /// met another new node that would hold data. For a swarm of one, [`expect`](Self::expect) one node. A node with a
+    /// [`data_dir`](Self::data_dir) needs that only at its first start, and a node in memory at every start.
     pub fn secret(mut self, secret: Secret) -> Self {
         self.secret = Some(secret);
         self

@@ -314,9 +314,12 @@ async fn stop_returns_when_the_node_has_stopped() {
             let events: Vec<_> = json_lines(&said).iter().map(|line| line["event"].clone()).collect();
             assert_eq!(events, ["stopping", "stopped"]);
         } else {
-            assert!(said.contains("take over what it leads") && said.contains("has stopped"), "{said}");
+            assert!(
+                said.contains("take over the partitions that it leads") && said.contains("has stopped"),
+                "{said}"
+            );
         }
-        node.says("stopping: asked by a client").await;
+        node.says("stopping at a client's request").await;
         assert!(node.ended().await.success());
         let back = up(&machine, &id.short(), &directory(["a", "b"][round]), "back in the swarm").await;
         assert_eq!(back.1, *id);
@@ -328,8 +331,8 @@ async fn stop_returns_when_the_node_has_stopped() {
     // A node without a data directory could not come back, so `stop` refuses.
     let (mut fleeting, id) = up(&machine, "fleeting", "--in-memory", "joined").await;
     for format in ["", " --format json"] {
-        let (_, said) = machine.says(&format!("stop {id}{format}"), 1, "keeps nothing on disk");
-        assert!(said.contains("let it leave instead"), "{said}");
+        let (_, said) = machine.says(&format!("stop {id}{format}"), 1, "keeps its data in memory");
+        assert!(said.contains("`roundtable leave "), "{said}");
     }
     let said = machine.out(&format!("leave {id}"));
     assert!(said.contains("has left"), "{said}");

@@ -20,12 +20,12 @@ use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
 
-/// Shut a node out for good, and change the secret
+/// Permanently lock a node out, and change the secret
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Use this for a machine that is lost or stolen; otherwise use `leave` or `remove`. The members treat the expelled node \
-as crashed, and rebuild its replicas. Nothing on its disk is deleted; a node that runs with --in-memory ends and loses \
-its copy. `roundtable help secret rotate` says who needs a new ticket.
+as crashed, and rebuild its replicas. Nothing on its disk is deleted; a node that runs with --in-memory exits and \
+loses its copy. `roundtable help secret rotate` says who needs a new ticket.
 
 If no member remembers the node, run `roundtable secret rotate` instead. After that, only the absent members that the \
 command names can come back.")]

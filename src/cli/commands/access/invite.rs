@@ -31,8 +31,8 @@ use roundtable_wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
 /// The node closes an invitation 15 s after the last request for news has ended, which waits for 5 s.
-const KEEP_RUNNING: &str = "keep this command running: a code is void within 20 s after it ends";
-const INTERRUPTED: &str = "interrupted: the unused codes are void within 20 s. For a new one, run `roundtable invite` \
+const KEEP_RUNNING: &str = "keep this command running: unused codes expire when it exits";
+const INTERRUPTED: &str = "interrupted: the unused codes expire within 20 s. For a new code, run `roundtable invite` \
     again, and leave it running while you use another terminal.";
 
 const AS_SERVICE: &str = if roundtable_core::os::HAS_SERVICE_AND_OFFERS {
@@ -41,20 +41,21 @@ const AS_SERVICE: &str = if roundtable_core::os::HAS_SERVICE_AND_OFFERS {
     ""
 };
 
-/// Let another machine in by a short code
+/// Show a short code that lets another machine join
 #[derive(Debug, Args)]
 #[command(after_help = format!("\
 On the other machine, type the code that this command shows:
   roundtable up --join 4-violin-harbor                add a node{AS_SERVICE}
-  roundtable login 4-violin-harbor                    use the swarm without one
+  roundtable login 4-violin-harbor                    log in without a node
 
-The code is good for ten minutes and for one machine, while this command runs. A wrong code makes it void, and this \
-command shows a new one. If the other machine is in another network, or the code alone doesn't work, also give the \
-address that this command shows: --join 192.168.1.7:7400. Only that node knows the code. Without --server, it is this \
-machine's service, or else its node with the lowest port on the network. Both machines show the same two words at the end; if \
-they differ, somebody else has used the code.
+A code is valid for one machine and for ten minutes, and only while this command runs. If somebody tries a wrong code, \
+the code is no longer valid, and this command shows a new one. If the other machine is in another network, or the code \
+alone doesn't work, also give the address that this command shows: --join 192.168.1.7:7400. Only the node at that \
+address knows the code. Without --server, that node is this machine's service, or else the local node with the lowest \
+port on the network. Both machines show the same two words at the end; if they differ, somebody else has used the \
+code.
 
-With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again."))]
+With --rights, the code works only for `login`. To withdraw a machine's access later, use `revoke` or `expel`."))]
 pub(crate) struct Invite {
     /// Show N codes, each for one machine
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_INVITATIONS as u64))]
@@ -202,8 +203,8 @@ async fn follow(
             }
             InvitationState::Forgotten => {
                 return Err(Failure::other(
-                    "the node no longer has this invitation, because it was restarted or this command was \
-                     suspended. The code is void, but somebody may have used it before. Check the nodes with \
+                    "the node no longer has this invitation, because it was restarted or this command was suspended. \
+                     The code is no longer valid, but somebody may already have used it. Check the nodes with \
                      `roundtable members`, and run this again for a new code.",
                 ));
             }
@@ -248,7 +249,8 @@ fn show(
         || match wrong_from {
             Some(host) => {
                 format!(
-                    "a wrong code came from {host}, so that one is void. The new one is\n\n  {code}\n\n{otherwise}"
+                    "a wrong code came from {host}, so the code is no longer valid. The new one is\n\n \
+                     {code}\n\n{otherwise}"
                 )
             }
             None if !is_last => format!("  {code}"),
@@ -257,7 +259,7 @@ fn show(
             None => format!(
                 "\n  {code}\n\non the other machine, within ten minutes:\n  \
                  roundtable up --join {code}   adds a node\n  \
-                 roundtable login {code}       uses the swarm without one\n{otherwise}"
+                 roundtable login {code}       logs in without a node\n{otherwise}"
             ),
         },
         || {

@@ -26,18 +26,18 @@ use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
 use roundtable_core::hidden::Hidden;
 use roundtable_net::{Ticket, canonical};
 
-/// Use a swarm elsewhere; list the known swarms, or switch
+/// Log in to a remote swarm, or list and switch swarms
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  roundtable login 4-violin-harbor   a code from `roundtable invite` there
-  roundtable login @swarm.ticket     a ticket
+  roundtable login 4-violin-harbor   with a code from `roundtable invite`
+  roundtable login @swarm.ticket     with a ticket
   roundtable login                   list this machine's swarms
   roundtable login --use staging     make one of them the current one
 
 Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
-becomes the current swarm, unless that has a service, a running node or data here. If the inviting machine is in \
-another network, give the address that `invite` shows with the code: --server 192.168.1.7:7400.")]
+becomes the current swarm, unless the current swarm has a service, a running node or data on this machine. If the \
+inviting machine is in another network, also give the address that `invite` shows: --server 192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,
@@ -89,7 +89,9 @@ fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Fail
 }
 
 fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
-    let swarm = named(target.known().swarms, text, "swarm here")?;
+    let unknown =
+        || format!("no swarm here has the name or id `{text}`. `roundtable login` lists the known swarms.");
+    let swarm = named(target.known().swarms, text, unknown)?;
     if let Some(login) = &swarm.login {
         logins()?.make_current(login).map_err(not_saved)?;
     }
@@ -106,7 +108,16 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
 fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Failure> {
     let before = target.known();
     let with_login = before.swarms.iter().filter(|swarm| swarm.login.is_some()).cloned().collect();
-    let swarm = text.map(|text| named(with_login, text, "login")).transpose()?;
+    let no_login = |text: &str| match named(before.swarms.clone(), text, String::new) {
+        Ok(swarm) => format!(
+            "the swarm {} has no login to forget. This machine knows it from a node or a service.",
+            swarm.described()
+        ),
+        Err(_) => format!(
+            "no login has the name or id `{text}`. `roundtable login` marks logins in the column HERE."
+        ),
+    };
+    let swarm = text.map(|text| named(with_login, text, || no_login(text))).transpose()?;
     let login = swarm.as_ref().or(before.current()).and_then(|swarm| swarm.login.as_ref());
     logins()?.forget(login).map_err(not_saved)?;
     if let Some(swarm) = swarm.as_ref().or(before.current()) {
@@ -116,8 +127,8 @@ fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Fai
     Ok(output.answer(|| format!("logged out{}", now.unwrap_or_default()), || EventJson::LoggedOut.json())?)
 }
 
-/// The one of these swarms that has this name, or whose id begins so.
-fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failure> {
+/// The one swarm that has this name, or whose id begins with `text`. `if_none` explains that there is no such swarm.
+fn named(mut swarms: Vec<Swarm>, text: &str, if_none: impl FnOnce() -> String) -> Result<Swarm, Failure> {
     let is_name = swarms.iter().any(|swarm| swarm.name == text);
     let digits = marked_id(text).unwrap_or(text);
     let has_id =
@@ -128,10 +139,10 @@ fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failur
     }
     let why = match &swarms[..] {
         [one] => return Ok(one.clone()),
-        [] => format!("no {what} has the name or id `{text}`. `roundtable login` lists them."),
+        [] => if_none(),
         several => {
             let all: Vec<String> = several.iter().map(Swarm::described).collect();
-            format!("`{text}` fits several swarms. Give the id of one: {}", all.join(", "))
+            format!("`{text}` matches several swarms. Give the id of one: {}", all.join(", "))
         }
     };
     Err(Failure::new(Code::Usage, format!("nothing was changed: {why}")))

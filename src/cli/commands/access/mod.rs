@@ -33,7 +33,7 @@ use roundtable_net as net;
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
 pub(crate) struct Terms {
-    /// Make a new ticket for clients, with only these rights
+    /// Create a ticket for clients, with only these rights
     #[arg(long, value_enum)]
     rights: Option<Level>,
     /// Allow only the keys and locks whose names begin with PREFIX

@@ -21,7 +21,7 @@ Examples:
   roundtable revoke 7Hk2mQx9Tz     by its name in `roundtable ticket --list`
   roundtable revoke @shop.ticket   by the ticket itself
 
-Clients with this ticket lose their connections at once, and their locks when the leases run out.")]
+Clients with this ticket lose their connections immediately, and their locks when the leases expire.")]
 pub(crate) struct Revoke {
     /// The ticket's name, or the ticket in a file (@FILE) or on standard input (-)
     ticket: Hidden<String>,

@@ -29,9 +29,9 @@ enum Sub {
 Nodes, commands on their machines, logins, and tickets made with --rights keep working. New nodes and other clients \
 need the new ticket.
 
-This command names the members with data that are away. They get the new secret if they are back within 7 days. To keep \
-one out, use `expel`. Members without data that are off are locked out, and need the new ticket. The command names those \
-that the swarm still remembers, which it does for 20 s.")]
+The command lists the members with data that are offline. They get the new secret if they return within 7 days; to \
+keep one out, use `expel`. Offline members without data are locked out, and need the new ticket. The swarm remembers \
+such a member for only 20 s, so the command may not list them all.")]
     Rotate {
         /// Write the new ticket, with which nodes join, into this file
         #[arg(long, value_name = "FILE")]

@@ -15,7 +15,7 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
 use roundtable_core::access::{Grant, TicketId};
 
-/// Print the ticket that lets other machines join, or make one with fewer rights
+/// Print the swarm's ticket, or create one with fewer rights
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -24,8 +24,9 @@ Examples:
   roundtable ticket --rights write --prefix shop/ --note shop --save shop.ticket
   roundtable put shop/open yes --server @shop.ticket
 
-Treat a ticket as a password. Without --rights, it contains the swarm's secret, and is good until `secret rotate` or \
-`expel`. With --rights, it is good until `revoke`, and Redis and HTTP clients can give it as their password or token.")]
+Treat a ticket as a password. Without --rights, it contains the swarm's secret, and is valid until `secret rotate` or \
+`expel`. With --rights, it is valid until `revoke`, and Redis and HTTP clients can give it as their password or \
+token.")]
 pub(crate) struct Ticket {
     #[command(flatten)]
     terms: Terms,

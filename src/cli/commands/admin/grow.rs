@@ -15,15 +15,15 @@ use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 use roundtable_ring::MAX_PARTITIONS;
 
-/// Double the partitions while the swarm serves
+/// Double the number of partitions while the swarm runs
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   roundtable grow            32 partitions become 64
   roundtable grow --to 256   double them until there are 256
 
-Partitions never merge again, and more of them cost a small swarm some speed. `roundtable members` says when the swarm \
-needs more. If the command is interrupted, the members complete the doubling that has begun.")]
+Partitions can't be merged again, and more partitions make a small swarm somewhat slower. `roundtable members` says \
+when the swarm needs more. If the command is interrupted, the members complete the doubling that has begun.")]
 pub(crate) struct Grow {
     /// Double the partitions until there are at least N; does nothing if there are N already
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]

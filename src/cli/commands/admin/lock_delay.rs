@@ -12,7 +12,8 @@ use crate::output::render::note;
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, Args)]
 pub(crate) struct LockDelay {
-    /// Grant locks at once, without waiting for the leases of earlier holders. Only if they are all gone
+    /// Grant locks immediately, without waiting for the leases of earlier holders. Use this only if all earlier holders
+    /// are gone
     #[arg(long)]
     pub(super) skip_lock_delay: bool,
 }

@@ -16,7 +16,7 @@ const LOCK: &str = "roundtable/maintenance";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a command waits for while another has the lock.
-pub(crate) const OTHER_MAINTENANCE: &str = "another `stop`, `leave` or `remove` is under way";
+pub(crate) const OTHER_MAINTENANCE: &str = "another `stop`, `leave` or `remove` is in progress";
 
 #[must_use]
 pub(crate) struct MaintenanceLock(Option<LockGuard>);

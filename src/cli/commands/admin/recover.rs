@@ -23,18 +23,18 @@ use roundtable_client::report::units;
 use roundtable_client::report::view::name;
 use roundtable_core::id::PartitionId;
 
-/// Recover partitions that lost their majority for good
+/// Recover partitions that permanently lost their quorum
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   roundtable recover           show what is left, and what may be lost
   roundtable recover --force   continue with what is left
 
-First save what is left, with `backup --stale`. Then try to bring the missing members back: with a majority of its voters a partition continues by \
-itself and nothing is lost. Exit code 0: nothing to recover, or all of it was. Exit code 5: partitions \
-are without a quorum.")]
+First save what is left, with `backup --stale`. Then try to bring the missing members back: once a majority of its \
+voters is back, a partition continues automatically, and nothing is lost. Exit code 0: there was nothing to recover, \
+or everything was recovered. Exit code 5: some partitions have no quorum.")]
 pub(crate) struct Recover {
-    /// Only these partitions (repeatable)
+    /// Recover only this partition (repeatable)
     #[arg(long = "partition", value_name = "N", value_delimiter = ',')]
     partitions: Vec<u32>,
     /// Continue with the copies that are left; writes that never reached them are lost, and this cannot be undone
@@ -87,9 +87,11 @@ impl Recover {
         let lost = findings.values().any(|condition| matches!(condition, Outage::Lost { .. }));
         let what = format!("{} cannot serve: nothing was changed", units::partitions(findings.len()));
         match (no_majority, lost) {
-            (true, _) if !self.force => format!("{what}; if the other copies are gone for good: --force"),
+            (true, _) if !self.force => {
+                format!("{what}; if the other copies are permanently lost, add --force")
+            }
             (false, true) if !self.abandon_lost || !self.force => {
-                format!("{what}; if the missing are gone for good: --force --abandon-lost")
+                format!("{what}; if the missing nodes are permanently lost, add --force --abandon-lost")
             }
             _ => format!("{what}, because nothing can be recovered from here"),
         }
@@ -121,8 +123,8 @@ impl Reporter {
             Progress::Grown { asked } => {
                 self.asked += asked;
                 note(&format!(
-                    "the swarm has grown meanwhile, and its partitions have new numbers: continuing with {} with the same \
-                     keys",
+                    "the swarm has grown during the recovery, and its partitions have new numbers: continuing with {} \
+                     with the same keys",
                     units::partitions(asked)
                 ));
             }

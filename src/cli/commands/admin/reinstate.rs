@@ -10,12 +10,13 @@ use crate::output::exit::Failure;
 use crate::output::render::Output;
 use roundtable_client::report::view::name;
 
-/// Let a node serve again that gave way to a clone of itself
+/// Let a node serve again after it gave way to a clone of itself
 #[derive(Debug, Args)]
 #[command(after_help = "\
-If a data directory was copied, two processes have one node id. The later one gives way: it takes no writes, grants no \
-locks and links with no member, also after a restart. If that is the node to keep, stop the other process for good, and \
-then run this command. Writes that only the other process has stored are not in this node.")]
+If a data directory was copied, two processes have the same node id. The later process gives way: it accepts no \
+writes, grants no locks and connects to no member, even after a restart. If you want to keep that process, stop the \
+other one permanently, and then run this command. The reinstated node lacks any writes that only the other process \
+stored.")]
 pub(crate) struct Reinstate {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::fs::File;
 use tokio::time::Instant;
 
-use super::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
+use super::backup::{BackupDetailsJson, BackupJson, contents, warn_if_stale};
 use super::lock_delay::LockDelay;
 use crate::commands::Command;
 use crate::commands::access::ticket::listed;
@@ -25,24 +25,26 @@ use roundtable_client::report::units;
 use roundtable_client::{Error, RestoreError, RestoreProgress, RestoreSummary};
 use roundtable_core::access::{Grant, TicketId};
 
-/// Put a backup into an empty swarm
+/// Restore a backup into an empty swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Verifies the whole file before it changes anything. It refuses a swarm that holds any data but Redis scripts (exit \
-code 4): beside running applications, use `roundtable up --restore FILE`. The swarm may have another number of \
-partitions than the backup. Versions and fencing tokens continue above those of the lost swarm, and locks wait for the \
-leases of its holders. After an interruption, restore the same file again: the command continues where it stopped, and \
-keeps what clients have written meanwhile. --timeout applies to each step.")]
+Verifies the whole file before it changes anything. It refuses a swarm that holds any data other than Redis scripts \
+(exit code 4), so if your applications are already running, use `roundtable up --restore FILE`. The swarm and the \
+backup may have different numbers of partitions. Versions and fencing tokens continue above those of the lost swarm, \
+and no lock is granted until the leases of earlier holders have expired. After an interruption, restore the same file \
+again: the command continues where it stopped, and keeps what clients have written since. --timeout applies to each \
+step.")]
 pub(crate) struct Restore {
     /// A file that `backup` wrote
     file: PathBuf,
-    /// Replace the swarm that made the backup, although this one has its name and secret. Refused while that has a quorum
+    /// Replace the swarm that made the backup; required if this swarm has the same name and secret. Refused while the
+    /// original swarm has a quorum
     #[arg(long)]
     take_over: bool,
-    /// Make the backup's tickets valid again, even those that were revoked after it, and list them
+    /// Make the backup's tickets valid again and list them, including tickets that were revoked after the backup
     #[arg(long)]
     tickets: bool,
-    /// Don't count the time since the backup against a key's time to live
+    /// Don't subtract the time since the backup from the keys' times to live
     #[arg(long)]
     ignore_time_off: bool,
     #[command(flatten)]
@@ -203,21 +205,19 @@ impl Restore {
 impl Restored {
     pub(crate) fn text(&self, output: Output) -> String {
         let RestoreSummary { name, keys, before, kept, datasets, scripts, datasets_kept, .. } = &self.summary;
-        let mut text = vec![format!("{} of the swarm `{name}`", counted(*keys, "key"))];
+        let (contents, took) = (contents(*keys, *datasets, *scripts, 0), units::duration(self.took));
+        let mut text = vec![format!("restored the backup of the swarm `{name}` ({contents}) in {took}")];
         if *before > 0 {
-            text.push(format!(
-                "{} of them by an earlier attempt (later changes stay)",
-                units::count(*before)
-            ));
+            let keys = counted(*before, "key");
+            text.push(format!("an earlier attempt had already restored {keys}, and later changes are kept"));
         }
         if *kept > 0 {
-            text.push(format!("{} skipped, because they were written meanwhile", units::count(*kept)));
+            text.push(format!("skipped {} that clients had written", counted(*kept, "key")));
         }
         if *datasets_kept > 0 {
             text.push(format!("skipped {} that existed", counted(*datasets_kept, "dataset")));
         }
-        let text = text.join(", ") + &with_datasets(*datasets, *scripts);
-        let text = format!("{text}: restored in {}, without locks", units::duration(self.took));
+        let text = text.join("; ");
         if self.tickets.is_empty() {
             return text;
         }
@@ -281,8 +281,8 @@ impl From<RestoreError> for Failure {
                 let advice = if matches!(**cause, RestoreError::Store(Error::Split)) {
                     "The swarm holds a part of the backup, and can't take the rest. Start a new swarm for it."
                 } else {
-                    "The swarm holds a part of the backup. To continue, restore the same file again. Keys that \
-                     clients write meanwhile stay."
+                    "The swarm holds a part of the backup. To continue, restore the same file again. Keys that clients \
+                     have written since then are kept."
                 };
                 followed_by(&error.to_string(), advice)
             }

@@ -17,7 +17,7 @@ use roundtable_core::level::Level;
 /// Show each node's version and the swarm's level; finish an upgrade
 #[derive(Debug, Args)]
 #[command(after_help = "\
-To upgrade, restart one node after the other with the new version. Until `roundtable upgrade finish`, each node can go \
+To upgrade, restart the nodes one at a time with the new version. Until `roundtable upgrade finish`, each node can go \
 back to the old version, and the swarm refuses features that need the new one.")]
 pub(crate) struct Upgrade {
     #[command(subcommand)]
@@ -29,8 +29,8 @@ enum Sub {
     /// Raise the swarm to the level of this version, once all nodes run it
     #[command(after_help = "\
 Afterwards, the last release can't run a node on these data directories, but still works as a client. The only way \
-back is to restore a backup from before the upgrade. If this command is interrupted, the members finish the upgrade by \
-themselves.")]
+back is to restore a backup from before the upgrade. If this command is interrupted, the members finish the upgrade \
+automatically.")]
     Finish,
 }
 

@@ -33,11 +33,11 @@ When all nodes are ready, run `roundtable verify` again.";
 /// Check that the replicas of each partition are equal, and that datasets are intact
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The swarm keeps serving, and nothing is deleted. Nodes also compare their replicas by themselves, 5 minutes after their \
-start and then every 6 hours. For datasets, each node reads all its blocks, and replaces damaged ones from other nodes. \
-The command names each dataset that can't be read or lacks copies.
+The swarm keeps serving, and nothing is deleted. Nodes also compare their replicas automatically, 5 minutes after they \
+start and then every 6 hours. For datasets, each node reads all its blocks, and replaces damaged ones from other \
+nodes. The command names each dataset that can't be read or lacks copies.
 
-Exit code 4: replicas differ. Exit code 5: some could not be compared, or a dataset can't be read.")]
+Exit code 4: replicas differ. Exit code 5: some replicas could not be compared, or a dataset can't be read.")]
 pub(crate) struct Verify {}
 
 impl Command for Verify {

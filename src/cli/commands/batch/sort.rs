@@ -44,10 +44,11 @@ Examples:
   roundtable sort sales.csv --by city --by amount:nr
   roundtable sort orders.csv --by day:d
 
-INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. \
-./NAME is always a file, and dataset:NAME a dataset. Lines get the order of `sort` in the C locale. The input may \
-be UTF-16 or gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz. If the \
-swarm has only one member, the command sorts from file to file by itself, with a temporary file in {}.", roundtable_core::os::TEMPORARY_VARIABLE))]
+INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. ./NAME is always \
+a file, and dataset:NAME a dataset. Lines are ordered as by Unix `sort` in the C locale. The input may be UTF-16 or \
+gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz. If the swarm has only one \
+member, the command sorts from file to file locally, using a temporary file in {}.",
+    roundtable_core::os::TEMPORARY_VARIABLE))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(crate) struct Sort {
     /// Datasets or files; by default `-`, standard input
@@ -56,30 +57,30 @@ pub(crate) struct Sort {
     /// A dataset or a file; by default standard output
     #[arg(long, short)]
     output: Option<OsString>,
-    /// Compare a field (2), fields (2-3) or bytes (bytes:1-10), counted from 1, or a column of the header (amount);
-    /// by default the whole record. Repeatable; letters after a colon are options for this key alone (amount:nr),
-    /// and `d` compares dates and times (day:d)
+    /// Compare a field (2), fields (2-3) or bytes (bytes:1-10), counted from 1, or a column of the header (amount); by
+    /// default the whole record. Repeatable; letters after a colon are options for this sort key only (amount:nr), and
+    /// `d` compares dates and times (day:d)
     #[arg(long, value_name = "FIELDS")]
     by: Vec<By>,
-    /// Compare as numbers; in a table, a cell with anything else is an error
+    /// Compare as numbers; in a table, a cell that is not a number is an error
     #[arg(long, short)]
     numeric: bool,
     /// Compare as numbers that may have exponents; anything else comes first
     #[arg(long, short, conflicts_with = "numeric")]
     general_numeric: bool,
-    /// Compare small letters as capitals
+    /// Treat lowercase letters as uppercase
     #[arg(long, short = 'f')]
     ignore_case: bool,
     /// Sort in reverse
     #[arg(long, short)]
     reverse: bool,
-    /// Keep only the first of records with equal keys
+    /// If records have equal keys, keep only the first
     #[arg(long, short)]
     unique: bool,
     /// Keep records with equal keys in the order of the input
     #[arg(long, short)]
     stable: bool,
-    /// The order of day, month and year in dates such as 01/02/2024: dmy, mdy or ymd; by default it is found
+    /// The order of day, month and year in dates such as 01/02/2024: dmy, mdy or ymd; detected by default
     #[arg(long, value_name = "ORDER")]
     date_order: Option<DateOrder>,
     #[command(flatten)]

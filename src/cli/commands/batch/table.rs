@@ -14,20 +14,21 @@ pub(crate) struct TableOptions {
     /// The kind of input: lines, records, csv or tsv; by default a table if its name ends with .csv or .tsv
     #[arg(long = "as", value_name = "RECORDS")]
     kind: Option<InputKind>,
-    /// The character between cells, or `tab`; by default it is found
+    /// The character between cells, or `tab`; detected by default
     #[arg(long, short = 't', value_name = "CHARACTER", value_parser = parse_separator)]
     separator: Option<u8>,
-    /// The input has a header, perhaps below a title. Both stay on top in `sort`, `top`, `grep` and `distinct`; other
-    /// programs and commands don't get them, and their output lacks them
+    /// The input has a header row, which may follow a title. `sort`, `top`, `grep` and `distinct` keep both at the top
+    /// of the output; other programs and commands neither receive nor output them
     #[arg(long)]
     header: bool,
     /// The first row of a table is data, even if it looks like a header
     #[arg(long, conflicts_with = "header")]
     no_header: bool,
-    /// The decimal mark of a table's numbers, `.` or `,`; by default it is found
+    /// The decimal mark of a table's numbers, `.` or `,`; detected by default
     #[arg(long, value_name = "MARK", value_parser = parse_decimal)]
     decimal: Option<u8>,
-    /// The encoding, such as windows-1252, gbk or utf-16le, or `bytes`; by default UTF-8, or that of a byte order mark
+    /// The encoding, such as windows-1252, gbk or utf-16le, or `bytes`; by default UTF-8, unless the input has a byte
+    /// order mark
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
 }

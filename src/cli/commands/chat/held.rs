@@ -56,7 +56,9 @@ impl Held {
                 let lock = lock();
                 let wanted = name.clone();
                 let wait = self.waits.spawn(async move { (wanted, lock.acquire().await) });
-                let answer = format!("`{name}` is taken: you wait for it, and can go on; /unlock gives up");
+                let answer = format!(
+                    "`{name}` is taken: you are waiting for it, and can keep chatting; /unlock gives up"
+                );
                 self.wanted.insert(name, wait);
                 Ok(answer)
             }

@@ -64,7 +64,7 @@ const MAX_SHOWN: usize = 100;
 Plain text is a message to the room; /help lists the commands. From a pipe, each line is a message or a command:
   printf 'hello\\n/put greeting hello\\n' | roundtable chat bot
 
-From a pipe, /lock waits up to --timeout. The chat goes on after a line fails, and ends with the exit code of the \
+From a pipe, /lock waits up to --timeout. If a line fails, the chat continues, and later exits with the code of the \
 first line that failed.")]
 pub(crate) struct Chat {
     /// Your name; by default your login name

@@ -23,7 +23,8 @@ Examples:
   roundtable man put                               read a page
   roundtable man --out /usr/local/share/man/man1   install all of them")]
 pub(crate) struct Man {
-    /// The command whose page to show; by default the program's own page. Into a pipe, the page is written as roff
+    /// The command whose page to show; by default the program's own page. If the output is a pipe, the page is written
+    /// as roff
     #[arg(value_name = "NAME")]
     command: Vec<String>,
     /// Write all pages to this directory

@@ -14,7 +14,7 @@ pub(crate) const MEANT: &[(&[&str], &str)] = &[
     (&["start", "server", "node"], "`up`"),
     (&["join"], "`up --join`"),
     (&["daemon", "systemd", "install", "enable"], IN_BACKGROUND),
-    (&["redis"], "`up --redis` (in a node) or `serve --redis` (beside an application)"),
+    (&["redis"], "`up --redis` (in a node) or `serve --redis` (on an application's machine)"),
     (&["run"], "`up` (run a node) or `job run` (run a program)"),
     (&["down", "exit", "quit", "shutdown", "restart"], "`stop` or `leave`"),
     (&["kick", "ban", "evict"], "`expel` (a node) or `revoke` (a ticket)"),

@@ -16,12 +16,12 @@ use roundtable_ports::http::Address;
 /// See the swarm in a browser
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and \
-write the swarm as long as this command runs. The browser gets a code instead, which works once.
+Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and write the \
+swarm as long as this command runs. The browser that the command opens gets a single-use code instead of the token.
 
-A node serves the same page itself, with metrics: `roundtable up --http`.")]
+A node can serve the same page, and also metrics: `roundtable up --http`.")]
 pub(crate) struct Dashboard {
-    /// Serve the page here; by default at 127.0.0.1:7480 or the next free port
+    /// Serve the page at this address; by default at 127.0.0.1:7480 or the next free port
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<Address>,
     /// Only print the link

@@ -30,9 +30,10 @@ use roundtable_wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, Swarm
 /// Show the state of a node
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exit code 0: the node serves. Exit code 5: one of the node's replicas has no quorum, the node reaches no leader, its \
-disk hangs, or it has started and the next one must not stop yet. Exit code 6: the node has no swarm or does not answer. Exit code 1: the \
-node is in a second swarm, or runs on a copy of another node's data directory.")]
+Exit code 0: the node is serving. Exit code 5: one of the node's replicas has no quorum, the node can't reach any \
+leader, its disk hangs, or it has just started and it is not yet safe to stop another node. Exit code 6: the node has \
+no swarm or does not respond. Exit code 1: the node is in a second swarm, or runs on a copy of another node's data \
+directory.")]
 pub(crate) struct Status {
     /// The node's name, or the end of its id; by default the nearest node
     #[arg(env = "ROUNDTABLE_NODE", hide_env_values = true)]

@@ -22,8 +22,8 @@ use roundtable_core::id::{FencingToken, Version};
 Exit code 3: no such key. Exit code 4: not removed, because the key is at another version or was \
 written with a higher token.
 
---prefix is no transaction: a key that is written meanwhile may stay, and a failure leaves some keys removed. The \
-command also succeeds if no key has the prefix.")]
+--prefix is not atomic: a key that is written while the command runs may remain, and after a failure only some of the \
+keys may be removed. The command also succeeds if no key has the prefix.")]
 pub(crate) struct Del {
     /// The key
     key: Key,
@@ -33,7 +33,7 @@ pub(crate) struct Del {
     /// Remove the key only if it is at this version; `put` and `scan` print versions
     #[arg(long, value_name = "N", conflicts_with_all = ["token", "holding"])]
     if_version: Option<u64>,
-    /// A lock's fencing token. Without --holding: remove the key only if it was never written with a higher one
+    /// A lock's fencing token. Without --holding: remove the key only if it was never written with a higher token
     #[arg(long, value_name = "N")]
     token: Option<u64>,
     #[command(flatten)]

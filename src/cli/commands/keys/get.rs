@@ -15,14 +15,13 @@ use roundtable_state_machine::logged::Kind;
 /// Print a key's value
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Writes the value's bytes as they are. On a terminal, it escapes control characters other than tabs and line \
-ends, and ends the line. With --format json, it prints the value, its encoding (utf8 or base64), its version and \
-its time to live. A Redis collection, such as a list, is printed as JSON. Exit code 3: no \
-such key.")]
+Prints the value's bytes unchanged. On a terminal, it escapes control characters other than tabs and line breaks, and \
+adds a final newline. With --format json, it prints the value, its encoding (utf8 or base64), its version and its time \
+to live. A Redis collection, such as a list, is printed as JSON. Exit code 3: no such key.")]
 pub(crate) struct Get {
     /// The key
     key: Key,
-    /// Let any replica answer, also without a quorum; the value may be old
+    /// Read from any replica, even without a quorum; the value may be old
     #[arg(long)]
     stale: bool,
 }

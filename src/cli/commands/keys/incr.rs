@@ -19,7 +19,7 @@ Examples:
   roundtable incr visits
   roundtable incr stock -5
 
-A key that does not exist counts as 0. A retry after a lost answer does not count twice.")]
+A key that does not exist counts as 0. If a response is lost, the automatic retry does not count twice.")]
 pub(crate) struct Incr {
     /// The key
     key: Key,

@@ -16,7 +16,7 @@ use roundtable_client::Outcome;
 Example:
   roundtable publish deploys 'version 7 is out'
 
-Each current subscriber, also a Redis client, gets the message at most once. Nothing is stored.")]
+Each current subscriber, including Redis clients, gets the message at most once. Nothing is stored.")]
 pub(crate) struct Publish {
     /// The channel
     channel: Key,

@@ -42,7 +42,7 @@ pub(crate) struct Put {
     /// Write only if the key does not exist
     #[arg(long, conflicts_with_all = ["token", "holding"])]
     if_absent: bool,
-    /// A lock's fencing token. Without --holding: write only if the key was never written with a higher one
+    /// A lock's fencing token. Without --holding: write only if the key was never written with a higher token
     #[arg(long, value_name = "N")]
     token: Option<u64>,
     #[command(flatten)]

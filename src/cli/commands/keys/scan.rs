@@ -22,9 +22,9 @@ use roundtable_state_machine::collection::AnyEntry;
 /// List keys
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints key, version and value, separated by tabs; bytes that cannot be printed are escaped. Keys are \
-sorted by their bytes, and shown as they were at one moment. So the output begins when all keys are fetched; a large \
-listing waits in a temporary file. Exit code 4: the keys kept changing until --timeout.
+Prints key, version and value, separated by tabs; bytes that cannot be printed are escaped. The keys are a consistent \
+snapshot, sorted by their bytes. The output therefore begins only when all keys are fetched, and a large listing is \
+buffered in a temporary file. Exit code 4: the keys kept changing until --timeout.
 
 Examples:
   roundtable scan db/
@@ -32,7 +32,7 @@ Examples:
 #[command(group = ArgGroup::new("names").args(["keys_only", "count"]))]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Scan {
-    /// List only keys that begin with this
+    /// List only keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
     /// Stop after N keys
@@ -44,16 +44,18 @@ pub(crate) struct Scan {
     /// Print only the number of keys
     #[arg(long)]
     count: bool,
-    /// Print keys as they arrive. A key that is written meanwhile may be missing, and so may half of a transaction
+    /// Print keys as they arrive. The output may lack keys that are written while the command runs, and may show only
+    /// part of a transaction
     #[arg(long)]
     live: bool,
-    /// Let any replica answer, also without a quorum; the list may be old. Implies --live
+    /// Read from any replica, even without a quorum; the list may be old. Implies --live
     #[arg(long)]
     stale: bool,
     /// List the keys of one moment, which is the default
     #[arg(long, hide = true, conflicts_with_all = ["live", "stale"])]
     atomic: bool,
-    /// With --keys-only or --count: list one level, by cutting each key after the first TEXT that follows the prefix
+    /// With --keys-only or --count: list one level, as in a directory, by cutting each key after the first TEXT that
+    /// follows the prefix
     #[arg(long, value_name = "TEXT", requires = "names", value_parser = NonEmptyStringValueParser::new())]
     separator: Option<String>,
 }

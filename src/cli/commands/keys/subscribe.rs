@@ -31,13 +31,14 @@ Examples:
 Prints channel and message, separated by a tab. Stop it with Ctrl-C or --count. Messages may be lost when \
 a node fails; `watch` never misses the latest state of a key.
 
-A command runs once for each message, one run at a time. Its standard input has the message, and ROUNDTABLE_CHANNEL the \
-channel. If it fails, the subscription goes on. With --count 1, the exit code is that of the command.{ON_COMMANDS}"))]
+A command runs once for each message, one run at a time. Its standard input has the message, and ROUNDTABLE_CHANNEL \
+the channel. If it fails, the subscription continues. With --count 1, the exit code is that of the \
+command.{ON_COMMANDS}"))]
 pub(crate) struct Subscribe {
     /// The channels
     #[arg(value_name = "CHANNEL", required_unless_present = "command")]
     channels: Vec<Key>,
-    /// Take each CHANNEL as a pattern with `*`, `?` and `[a-z]`
+    /// Treat each CHANNEL as a pattern with `*`, `?` and `[a-z]`
     #[arg(long)]
     pattern: bool,
     /// Stop after N messages

@@ -17,8 +17,8 @@ use roundtable_state_machine::LockMode;
 Example:
   roundtable elect scheduler -- ./scheduler
 
-Start it on several machines: one runs the command, the others wait to take over. The command's variables and the exit \
-codes are the same as for `roundtable lock`.{ON_COMMANDS}"))]
+Start it on several machines: one runs the command, and the others wait to take over. The command's variables and the \
+exit codes are the same as for `roundtable lock`.{ON_COMMANDS}"))]
 pub(crate) struct Elect {
     /// The election's name
     #[arg(value_name = "ELECTION")]

@@ -51,7 +51,8 @@ pub(super) async fn free(
         || with_bytes(&json!({"freed": true, "token": token.0}), "name", &name),
     )?;
     note(&format!(
-        "if that holder still runs, it may go on for {}, beside the next one. Only its writes under the lock fail at once.",
+        "if that holder is still alive, it may keep running for {}, at the same time as the next holder. Only its \
+         writes under the lock fail immediately.",
         lease(holder)
     ));
     if let Some(members) = members_lock(&shown) {
@@ -74,8 +75,9 @@ fn members_lock(name: &str) -> Option<String> {
 fn safe_ways(name: &str, holder: &ClaimView) -> String {
     let by = if holder.note.is_empty() { String::new() } else { format!(" by {}", printable(&holder.note)) };
     format!(
-        "not freed: `{name}` is held{by}, for {} more unless the holder renews it. It is safe to wait for that, to end the \
-         holder on its machine, or to `roundtable revoke` its ticket and then wait. If you know that it is gone, add --force.",
+        "not freed: `{name}` is held{by}, for {} more unless the holder renews it. It is safe to wait for that, to \
+         stop the holder on its machine, or to `roundtable revoke` its ticket and then wait. If you know that it is \
+         gone, add --force.",
         lease(holder)
     )
 }

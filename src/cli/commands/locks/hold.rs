@@ -33,7 +33,7 @@ pub(crate) struct Hold {
     /// Time between SIGTERM and SIGKILL when the lock is lost; by default a twentieth of the lease
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
-    /// Text that `locks` shows beside the holder; by default the command, the id of this process, and the host
+    /// Text that `locks` shows next to the holder; by default the command, the process id and the host name
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// The command and its arguments
@@ -70,7 +70,7 @@ impl Hold {
         if !was_held || matches!(released, Err(LockError::Lost)) {
             return Err(Failure::new(Code::LockLost, "the lock was lost while the command ran"));
         } else if let Err(error) = released {
-            note(&format!("roundtable: {error}: the lock is free when its lease ends"));
+            note(&format!("roundtable: {error}: the lock becomes free when its lease expires"));
         }
         outcome
     }

@@ -27,16 +27,17 @@ Use --free only if you know that the holder is gone, as with a job that was canc
   roundtable locks deploy                     shows the holder's token
   roundtable locks deploy --free 12 --force   lets the next waiter in
 
-A holder, leader or owner of shards that still lives may run on for its whole lease, beside the next one. Only its \
-writes under the lock, as with --holding, fail at once.")]
+If the holder, leader or shard owner is still alive, it may keep running for up to a whole lease, at the same time as \
+the next holder. Only its writes under the lock, such as those with --holding, fail immediately.")]
 pub(crate) struct Locks {
     /// Show only this lock
     #[arg(value_name = "LOCK")]
     name: Option<Key>,
-    /// End the grant with this token. Without --force, only show its holder and the safe ways to end it
+    /// Take the lock away from the holder with this token. Without --force, only show the holder and the safe ways to
+    /// free the lock
     #[arg(long, value_name = "TOKEN", requires = "name")]
     free: Option<u64>,
-    /// With --free: you know that the holder is gone
+    /// With --free: confirm that the holder is gone
     #[arg(long, requires = "free")]
     force: bool,
 }

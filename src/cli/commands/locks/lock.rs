@@ -21,13 +21,12 @@ Examples:
   roundtable lock pool -n 3 --wait 1m -- ./crunch
   roundtable lock schema --shared -- ./report
 
---wait limits the wait for the lock, and --timeout doesn't: it applies to each request to the swarm. Neither limits the \
-command. For that, run `timeout 2h ./backup.sh` as the command.
+--wait limits how long to wait for the lock, and --timeout limits each request to the swarm. Neither limits how long \
+the command runs; to limit that, run `timeout 2h ./backup.sh` as the command.
 
-The command finds the lock's name in ROUNDTABLE_LOCK_NAME and the fencing token in \
-ROUNDTABLE_LOCK_TOKEN. The exit code is that of the command. Exit code 8: the lock was not acquired, \
-the command was not run. Exit code 9: the lock was lost; the command and its children got SIGTERM and, \
-after the grace time, SIGKILL.{ON_COMMANDS}"))]
+The command finds the lock's name in ROUNDTABLE_LOCK_NAME and the fencing token in ROUNDTABLE_LOCK_TOKEN. The exit \
+code is that of the command. Exit code 8: the lock was not acquired, so the command did not run. Exit code 9: the lock \
+was lost; the command and its children got SIGTERM and, after the grace time, SIGKILL.{ON_COMMANDS}"))]
 pub(crate) struct Lock {
     /// The lock's name
     #[arg(value_name = "LOCK")]
@@ -35,7 +34,7 @@ pub(crate) struct Lock {
     /// Let N processes hold the lock at the same time
     #[arg(short = 'n', long, value_name = "N")]
     permits: Option<NonZeroU32>,
-    /// Hold the lock together with others that give --shared, and never beside one that doesn't
+    /// Share the lock with other holders that give --shared, but never with a holder that doesn't
     #[arg(long, conflicts_with = "permits")]
     shared: bool,
     #[command(flatten)]

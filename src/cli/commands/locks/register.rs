@@ -28,9 +28,9 @@ Examples:
   roundtable watch --prefix web/        shows servers as they come and go
 
 Sets the key, even if it exists, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
-killed, the command ends, and the key expires with its lease. If the key expires during an outage, the command keeps \
-running, and the key is set again afterwards, unless another client has written it. The exit code is that of the \
-command.{ON_COMMANDS}"))]
+killed, the command is stopped too, and the key expires with its lease. If the key expires during an outage, the \
+command keeps running, and the key is set again afterwards, unless another client has written it. The exit code is \
+that of the command.{ON_COMMANDS}"))]
 pub(crate) struct Register {
     /// The key, up to 4 KiB
     key: Key,
@@ -40,7 +40,7 @@ pub(crate) struct Register {
     /// How long the key stays after this process stops renewing it; 100ms to 1h
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
     lease: Duration,
-    /// Give up if an outage keeps the key from being set for this long; by default never
+    /// Give up if the key can't be set within this time because of an outage; by default, keep trying
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// The command and its arguments
@@ -99,7 +99,7 @@ impl Register {
         // The key goes as soon as the command is asked to end, so that no new clients come.
         let mut ended =
             keep(registration, attend(&mut command, &mut signals)).await.unwrap_or_else(|failure| {
-                note(&format!("roundtable: {}; the command goes on without its key", failure.text()));
+                note(&format!("roundtable: {}; the command keeps running without its key", failure.text()));
                 Ok(None)
             })?;
         loop {
@@ -136,7 +136,7 @@ async fn keep<T>(mut registration: Registration, end: impl Future<Output = T>) -
 
 async fn release(registration: Registration) {
     if let Err(error) = registration.release().await {
-        note(&format!("roundtable: {error}: the key goes when its lease ends"));
+        note(&format!("roundtable: {error}: the key is deleted when its lease expires"));
     }
 }
 

@@ -31,26 +31,26 @@ Examples:
   roundtable shards carts --count 12 -- ./worker    on each machine
   roundtable shards carts                           shows owners and failures
 
-Each shard's command runs on one machine at a time, with the shard's number, from 0, in ROUNDTABLE_SHARD, \
-and its fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the next \
-one starts after it has ended. A command that ends by itself starts again after a pause; if it keeps \
-failing, another machine gets its shard for a while. Ctrl-C and SIGTERM \
-hand all shards over; a second signal ends their commands at once.{ON_COMMANDS}"))]
+Each shard's command runs on one machine at a time, with the shard's number, from 0, in ROUNDTABLE_SHARD, and its \
+fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the new owner's command \
+starts after the old one has exited. A command that exits on its own is restarted after a delay; if it keeps failing, \
+another machine gets its shard for a while. Ctrl-C and SIGTERM hand all shards over; a second signal stops their \
+commands immediately.{ON_COMMANDS}"))]
 pub(crate) struct Shards {
     /// The name of the pool of machines
     #[arg(value_name = "POOL")]
     name: Key,
-    /// The number of shards, 1 to 4096; the first machine decides it, by default 64
+    /// The number of shards, 1 to 4096; the first machine sets it, by default to 64
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     count: Option<u32>,
-    /// Change the number of shards, while no member runs. Keys then belong to other shards
+    /// Change the number of shards; no member of the pool may be running. This moves keys to other shards
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     #[arg(conflicts_with_all = ["count", "command"])]
     set_count: Option<u32>,
     /// How long the shards have no owner after this process stops renewing them; 100ms to 1h
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
     lease: Duration,
-    /// Give up if an outage keeps this process from joining the pool for this long; by default never
+    /// Give up if this process can't join the pool within this time because of an outage; by default, keep trying
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// Time between SIGTERM and SIGKILL when a shard moves
@@ -59,7 +59,7 @@ pub(crate) struct Shards {
     /// Time between SIGTERM and SIGKILL when a shard is lost; by default a twentieth of the lease
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
-    /// What the list of owners shows of this process; by default the host's name and the process id
+    /// Text that the list of owners shows for this process; by default the host name and the process id
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// The command and its arguments

@@ -39,8 +39,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 To keep a node's data for a restart, use `stop` instead, or Ctrl-C in its terminal. A node that runs with --in-memory \
 leaves on Ctrl-C. For a node that no longer runs, use `remove`.
 
-A node does not leave while it has the only copy of something: it says what would be lost, and keeps \
-running.")]
+If no other node can take over some of the data, the command says what would be lost, and the node keeps running.")]
 pub(crate) struct Leave {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,

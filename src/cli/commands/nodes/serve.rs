@@ -11,15 +11,15 @@ use crate::options::tls::Tls;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 
-/// Answer Redis clients here, for a swarm elsewhere
+/// Accept Redis clients on a machine that has no node
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run this command beside an application whose machine has no node. It stores nothing, and ends with Ctrl-C.
+Run this command on the machine of an application that uses Redis. It stores nothing, and runs until Ctrl-C.
 
   roundtable serve --redis                          the swarm of this machine
-  roundtable serve --redis --server @swarm.ticket   that of the ticket
+  roundtable serve --redis --server @swarm.ticket   the ticket's swarm
 
-A node answers Redis clients itself: `roundtable up --redis`.")]
+A node can accept Redis clients directly: `roundtable up --redis`.")]
 pub(crate) struct Serve {
     #[command(flatten)]
     pub(crate) redis: Redis,
@@ -31,7 +31,7 @@ pub(crate) struct Serve {
 
 impl Command for Serve {
     fn check(&self, _: &ArgMatches) -> Result<(), String> {
-        if self.redis.is_wanted() { Ok(()) } else { Err("say what to answer: --redis [ADDRESS]".to_owned()) }
+        if self.redis.is_wanted() { Ok(()) } else { Err("say what to serve: --redis [ADDRESS]".to_owned()) }
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {

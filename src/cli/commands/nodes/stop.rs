@@ -31,17 +31,18 @@ const SLOW_STOP: Duration = Duration::from_secs(10);
 /// Time limit of one check: a node that has stopped does not answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// Stop a node; its next start continues with its data
+/// Stop a node, and keep its data for its next start
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Other nodes take over the partitions that the node leads, and its data stays on its disk. Ctrl-C in the node's \
 terminal stops it in the same way. `roundtable up` starts it again, with --data-dir if it had one. To remove a node \
-for good, use `leave`. A node that runs with --in-memory can't stop, only leave.")]
+permanently, use `leave`. A node that runs with --in-memory would lose its data, so it refuses `stop`; use `leave` for \
+it too.")]
 pub(crate) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
-    /// First wait until the swarm keeps its quorums and all its datasets without the node; several such commands take turns. After this time
-    /// [default: 10m], exit with 5 and leave the node running
+    /// Wait until the swarm can keep its quorums and all its datasets without the node; concurrent commands take turns.
+    /// If that takes longer than TIME [default: 10m], exit with code 5 and leave the node running
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = parse_duration)]
     when_safe: Option<Duration>,
 }
@@ -64,10 +65,17 @@ impl Command for Stop {
         };
         match client.stop(node).await {
             Err(Error::Unknown) => return Err(no_answer()),
+            Err(Error::Refused(_)) if before.storage.is_none() => {
+                let node = name(node);
+                return Err(Failure::other(format!(
+                    "not stopped: {node} keeps its data in memory, and would lose it. Use `roundtable leave {node}` \
+                     to hand the data over."
+                )));
+            }
             stopping => stopping?,
         }
         output.answer(
-            || format!("{} is stopping: other nodes take over what it leads", name(node)),
+            || format!("{} is stopping: other nodes take over the partitions that it leads", name(node)),
             || {
                 let mut event = EventJson::Stopping.json_about(node);
                 event["needed_in_partitions"] = needed_in.into();
@@ -169,7 +177,7 @@ async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Resu
         if began.elapsed() >= limit {
             return Err(refusal(node, &why));
         }
-        let words = |why: &str| why.replace(|it: char| it.is_ascii_digit() || it == '_', "");
+        let words = |why: &str| why.replace(|it: char| it.is_ascii_digit() || it == ',', "");
         if words(&why) != words(&told.0) || why != told.0 && told.1.elapsed() >= PROGRESS_INTERVAL {
             note(&format!("waiting to stop {}: {why}", name(node)));
             told = (why, Instant::now());

@@ -41,7 +41,7 @@ const COPIED: &str =
 pub(super) struct Install {
     #[command(flatten)]
     pub(super) up: Up,
-    /// Take back an option that the service has, such as `redis`; repeatable
+    /// Remove one of the service's options, such as `redis`; repeatable
     #[arg(long, value_name = "OPTION", value_delimiter = ',', allow_hyphen_values = true, value_parser = parse_option)]
     unset: Vec<String>,
 }
@@ -150,7 +150,7 @@ impl Install {
         Ok(output.answer(
             || {
                 format!(
-                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this{serves}{standing}",
+                    "wrote {}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this{serves}{standing}",
                     unit.display(),
                     record.command("remove")
                 )

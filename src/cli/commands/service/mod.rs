@@ -42,9 +42,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[command(after_help = "\
 Examples:
   roundtable service install --lan                    on the first machine
-  roundtable service install --join 4-violin-harbor   on each other one
+  roundtable service install --join 4-violin-harbor   on each other machine
   roundtable service install --redis                  add an option
-  roundtable service install --unset redis            take it back")]
+  roundtable service install --unset redis            remove the option")]
 pub(crate) struct Service {
     #[command(subcommand)]
     action: Action,
@@ -52,16 +52,17 @@ pub(crate) struct Service {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Start the node that `up` would start with these options: now, and at each boot
+    /// Start a node now and at each boot, with the options of `up`
     #[command(mut_arg("background", |option| option.hide(true)), after_help = "\
 The node runs as your user, also while you are logged out. As root, you install a system service instead. If you have \
-stopped a node, the service continues with its data. A code and --new take effect now, not at each boot, and the unit \
-holds no code and no secret. The service keeps a copy of the secret, and reads all other files at each start.
+stopped a node, the service reuses its data. A code and --new take effect only once, not at each boot, and the unit \
+file contains no code or secret. The service keeps a copy of the secret, and reads all other files at each start.
 
-Run it again to change options, which restarts the node. Options that you don't name stay. A repeatable option \
-replaces all its earlier values.")]
+To change options, run the command again; this restarts the node. Options that you don't name keep their values. A \
+repeatable option replaces all its earlier values.")]
     Install(Box<Install>),
-    /// Show the service's swarm and options, and its node's problems; exit code 6 unless it runs in its swarm
+    /// Show the service's swarm and options, and its node's problems; exit with code 6 unless the node is running in
+    /// its swarm
     Status,
     /// Stop the service's node if it runs, and start it
     Restart,

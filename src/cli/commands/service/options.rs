@@ -34,7 +34,7 @@ pub(super) fn kept(saved: &[String], typed: &[&str], unset: &[&str]) -> Result<V
     let mut left = kept.iter().map(|word| name(word)).chain(typed.iter().copied());
     if unset.iter().any(|it| OF_REACH.contains(it)) && !left.any(|it| OF_REACH.contains(&it)) {
         return Err(
-            "the node would go on listening as before. Also give --lan, or --listen 127.0.0.1.".to_owned()
+            "the node would keep listening as before. Also give --lan, or --listen 127.0.0.1.".to_owned()
         );
     }
     Ok(kept)

@@ -89,7 +89,7 @@ async fn look(record: &Record) -> Option<HealthReport> {
 /// A line that says how the membership of the node ends. `checkup` is from before its stop.
 fn membership(checkup: Option<&HealthReport>) -> String {
     const STAYS: &str = "\nthe node stays a member of its swarm";
-    const LEAVE: &str = "To take it out for good, run `roundtable up` and then `roundtable leave`";
+    const LEAVE: &str = "To remove it permanently, run `roundtable up` and then `roundtable leave`";
     let Some(checkup @ HealthReport { view, .. }) = checkup else {
         return format!(
             "{STAYS}. {LEAVE}. While the others have a quorum, `roundtable remove NODE` there does that too."

@@ -15,8 +15,8 @@ pub(crate) const FIREWALL: Option<[&str; 2]> = Some([
      this program, and allow it",
 ]);
 /// The end of the help of each command that runs a user's command.
-pub(crate) const ON_COMMANDS: &str = "\n\nOn Windows, there is no SIGTERM: the command and all that it has started are \
-    killed at once instead. Only after Ctrl-C, which they get too, do they have time to end. A command of the shell, such \
+pub(crate) const ON_COMMANDS: &str = "\n\nWindows has no SIGTERM, so the command and all processes that it started are \
+    killed immediately. They get time to exit only after Ctrl-C, which they also receive. A command of the shell, such \
     as `echo`, needs `cmd /c` before it. Put a line with quotes into a .cmd file.";
 /// The end of the help of `txn`.
 pub(crate) const ON_STEPS: &str = "\n\nThose examples are for a Unix shell. In PowerShell, write:\n  \

@@ -114,7 +114,7 @@ fn invite_says_that_its_code_ends_with_it() {
     inviter.says("keep this command running", LIMIT);
     inviter.signal(Signal::INT);
     assert_eq!(inviter.ended(LIMIT).code(), Some(130));
-    assert!(inviter.output().contains("the unused codes are void within 20 s"), "{}", inviter.output());
+    assert!(inviter.output().contains("the unused codes expire within 20 s"), "{}", inviter.output());
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
     lab.up(1, &["--lan"]);
     let line = lab.says(1, "runs on 192.168.77.1 with another secret");
     assert!(
-        line.contains("`roundtable invite` there") && line.contains("creates another swarm beside"),
+        line.contains("`roundtable invite` there") && line.contains("creates a separate swarm"),
         "{line}"
     );
     lab.says(1, "created the swarm");

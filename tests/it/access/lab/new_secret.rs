@@ -56,7 +56,11 @@ fn rotation_and_expulsion_under_load_lose_nothing() {
         lab.done(laptop, &["expel", &id]);
         let mut expelled = lab.nodes.remove(&victim).expect("it runs");
         assert_eq!(expelled.ended(LIMIT).code(), Some(1));
-        assert!(expelled.output().contains("this node was expelled, and has ended"), "{}", expelled.output());
+        assert!(
+            expelled.output().contains("this node was expelled, and has stopped"),
+            "{}",
+            expelled.output()
+        );
         load.goes_on(SOME);
         lab.joins_by_ticket(victim);
         lab.settled();

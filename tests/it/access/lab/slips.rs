@@ -142,7 +142,7 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
             "the node at 192.168.77.2 answers, but has no such code",
             SAME_NODE,
         ),
-        (NO_MULTICAST, "", "no node answers by multicast", " ADDRESS beside the code"),
+        (NO_MULTICAST, "", "no node answers by multicast", " ADDRESS in addition to the code"),
         (
             OTHER_NODE,
             "",

@@ -9,7 +9,7 @@ use crate::fixtures::lab::{LIMIT, Lab, within};
 
 const MOVED: &str = "has moved to another swarm";
 const STRANGER: &str = "answers in place of its swarm";
-const VOID: &str = "the secret is void";
+const VOID: &str = "the secret is no longer valid";
 
 impl Lab {
     /// Starts a node on disk with the secret in the file `secret`.
@@ -30,7 +30,7 @@ impl Lab {
     fn up_copy(&mut self, flags: &[&str]) {
         let backup = self.file("night.rtb").display().to_string();
         self.up_in_shop(1, &[&["--restore", &backup, "--take-over"], flags].concat());
-        self.says(1, "restored in");
+        self.says(1, "restored the backup of");
     }
 
     fn watch_banner(&self, host: usize, options: &str) -> Process {
@@ -143,11 +143,11 @@ fn a_copy_gets_the_name_and_secret_only_if_it_takes_over_from_a_swarm_that_is_go
         [("renamed", "--swarm drill --secret-file secret"), ("new-secret", "--swarm default")]
     {
         let line = format!(r#"exec "$0" up --data-dir {drill}.data --restore night.rtb {options}"#);
-        lab.start_script(1, drill, &line).says("restored in", LIMIT);
+        lab.start_script(1, drill, &line).says("restored the backup of", LIMIT);
     }
     lab.kill(0);
     lab.start_script(1, "first", &format!("{restore} --swarm default --take-over"))
-        .says("restored in", LIMIT);
+        .says("restored the backup of", LIMIT);
     lab.start_script(1, "second", restore).says("continues with its own data", LIMIT);
 }
 

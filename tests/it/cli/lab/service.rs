@@ -40,9 +40,10 @@ fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
     let said = systemd.types(&lab, 1, &install);
     let unit = systemd.read(UNIT);
     assert!(
-        said.code == Some(0) && said.out.contains(&unit) && said.out.contains("journalctl --user -u"),
+        said.code == Some(0) && said.out.contains(UNIT) && said.out.contains("journalctl --user -u"),
         "{said:?}"
     );
+    assert!(!said.out.contains("ExecStart"), "{said:?}");
     assert!(
         unit.contains(" --zone=rack/1\n")
             && ![&code, " rt1", "=rt1", "--new"].iter().any(|it| unit.contains(it)),

@@ -302,7 +302,7 @@ fn members_are_sorted_and_fit_a_terminal() {
             .filter(|out| ["oak", "elm", "ash"].iter().all(|it| out.contains(it)))
     });
     assert_eq!(
-        piped.lines().take(4).map(|line| &line[..3]).collect::<Vec<_>>(),
+        piped.lines().skip(2).take(4).map(|line| &line[..3]).collect::<Vec<_>>(),
         ["NOD", "ash", "elm", "oak"]
     );
     assert!(piped.contains("LEADS") && piped.contains("PROGRAM"), "{piped}");

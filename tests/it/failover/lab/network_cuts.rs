@@ -214,12 +214,12 @@ fn both_sides_of_a_cut_name_what_is_out_of_reach() {
     let output = lab.node(0).output();
     assert!(!output.contains("begin with nothing"), "{output}");
     let members = lab.cli(0, &["members"]).out;
-    assert!(members.contains("the swarm is at level"), "{members}");
+    assert!(members.starts_with("reads and writes fail") && !members.contains("level"), "{members}");
 
     within(LIMIT, "it is dead", || (lab.members(1)?.members.get(&alone)?.state == "dead").then_some(()));
     for command in ["leave", "stop", "status"] {
         let said = lab.cli(1, &[command, &alone]);
         assert_eq!(said.code, Some(6), "{said:?}");
-        assert!(said.err.contains("does not answer, and nothing was changed"), "{said:?}");
+        assert!(said.err.contains("does not respond, so nothing was changed"), "{said:?}");
     }
 }

@@ -36,7 +36,7 @@ fn the_waiter_runs_only_after_force_and_a_repeat_frees_nothing() {
 
     let free = || lab.cli(0, &["locks", "deploy", "--free", &old, "--force"]);
     let freed = free();
-    assert!(freed.code == Some(0) && freed.err.contains("may go on for"), "{freed:?}");
+    assert!(freed.code == Some(0) && freed.err.contains("may keep running for"), "{freed:?}");
     next.says("deploying", LIMIT);
     assert_eq!(lab.cli(0, &["put", "report", "late", "--holding", "deploy", "--token", &old]).code, Some(4));
     let new = tokens(&lab, 1, 0);

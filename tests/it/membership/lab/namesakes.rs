@@ -28,7 +28,7 @@ fn a_waiting_node_says_that_its_ticket_is_void_and_does_not_stand_in() {
     lab.says(1, "waits for a node that holds data");
     assert_eq!(lab.cli(0, &["get", "greeting"]).code, Some(6));
     lab.up_durable_with(0, &[]);
-    lab.says(1, "gave out before are void");
+    lab.says(1, "gave out before are no longer valid");
     let ticket = lab.script(0, r#""$0" ticket"#);
     assert_eq!(lab.script(0, &format!(r#""$0" get greeting --server {}"#, ticket.trim())), "hello");
     assert_eq!(lab.heard(WARNING), 0);

@@ -84,7 +84,9 @@ fn a_machine_and_a_disk_are_replaced_and_three_nodes_become_one_and_three_again(
         let members = lab.members(0)?.members;
         (members.len() == 3 && [1, 3].iter().all(|node| !members.contains_key(&before[node]))).then_some(())
     });
-    lab.members_show(0, "any one machine may stop now");
+    within(LIMIT, "any one machine may stop", || {
+        (lab.json(0, &["members"])?["any_one_machine"]["may_stop"] == true).then_some(())
+    });
     assert_eq!(lab.heard("created the swarm"), 1);
     lab.have_the_block(&[1, 3]);
     lab.kill(0);
@@ -257,7 +259,10 @@ fn a_node_that_a_quorum_or_a_dataset_needs_is_not_removed() {
 fn with_five_replicas_any_two_of_five_machines_may_fail() {
     let Some(mut lab) = Lab::named_machines(5) else { return };
     lab.up_all_durable_with(0..5, &[&SMALL[..], &["--replicas", "5"]].concat());
-    lab.members_show(0, "any two machines may stop now\nany two nodes may stop now");
+    within(LIMIT, "any two machines may stop", || {
+        (lab.json(0, &["members"])?["may_stop_at_once"]["machines"] == 2).then_some(())
+    });
+    lab.members_show(0, "any two nodes may stop now");
     lab.writes_and_reads(0, "first");
     let (file, lines) = lab.lines(2);
     lab.output_of(0, &["dataset", "put", "lines", &file]);

@@ -166,7 +166,7 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
     lab.writes_and_reads(0, "value");
 
     Faults::set(&lab, 0, "");
-    lab.says(0, "the disk answers again");
+    lab.says(0, "the disk responds again");
     within(LIMIT, "the swarm is healthy again", || {
         // The disk may count as slow by now, and only fast syncs end that.
         lab.put(1, "first", "again");

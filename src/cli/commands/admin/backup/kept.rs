@@ -36,7 +36,8 @@ pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result
     let shown = path.display();
     let kept = keep(path).map_err(|error| {
         Failure::other(format!(
-            "no backup was written: {shown} is {theirs}, which cannot be kept beside it ({error}). Give another file."
+            "no backup was written: {shown} is {theirs}, which cannot be kept under another name ({error}). Give \
+             another file."
         ))
         .caused_by(&error)
     })?;

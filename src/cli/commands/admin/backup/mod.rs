@@ -31,20 +31,22 @@ Examples:
   roundtable backup monday.rtb
   roundtable backup - | ssh elsewhere 'cat > monday.rtb'
 
-Saves keys with their remaining time to live and their fencing tokens, datasets, Redis scripts, and what verifies \
-tickets. Locks and secrets are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
-It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.
+Saves keys with their remaining time to live and their fencing tokens, datasets, Redis scripts, and the data needed to \
+verify tickets. Locks and secrets are not saved. The file is a consistent snapshot of the keys, which `export --from` \
+can read. The printed number of keys ignores keys that were added or deleted during the backup. Only you can read the \
+file. It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each \
+step.
 
-If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest. Of those that were kept earlier, the \
-largest stays as .FILE.roundtable.largest.")]
+If FILE already holds a backup of another swarm, the old backup is kept as .FILE.roundtable.latest. Of the backups \
+that were kept this way earlier, the largest remains as .FILE.roundtable.largest.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
     file: PathBuf,
     /// Leave datasets out; Redis scripts are still saved
     #[arg(long)]
     no_datasets: bool,
-    /// Work without a quorum, and save the freshest copies that can be reached; they may lack writes, or hold half of a
-    /// transaction
+    /// Work without a quorum, and save the newest copies that can be reached; they may lack writes, or contain only
+    /// part of a transaction
     #[arg(long)]
     stale: bool,
 }
@@ -123,22 +125,14 @@ impl Command for Backup {
             ..
         } = &summary;
         let text = || {
-            let keys = counted(*keys, "key");
-            let bytes = units::bytes(*bytes);
-            let took = units::duration(took);
-            let mut with = with_datasets(*datasets, *scripts);
-            let without = without(&summary);
-            if summary.tickets > 0 {
-                with = format!("{with}, {}", counted(summary.tickets, "ticket"));
-            }
-            // The keys were counted in the snapshots. The logs that follow them may add and delete some.
-            if *whole_transactions {
-                with += ", plus any writes during the backup";
-            }
-            format!(
-                "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
-                counted(*partitions, "partition")
-            )
+            let saved = contents(*keys, *datasets, *scripts, summary.tickets);
+            let (bytes, took) = (units::bytes(*bytes), units::duration(took));
+            let left_out = match *left_out {
+                0 => String::new(),
+                1 => "; left out 1 dataset or script".to_owned(),
+                count => format!("; left out {} datasets or scripts", units::count(count)),
+            };
+            format!("backed up {saved} ({bytes}) of the swarm `{name}` in {took}{left_out}")
         };
         let json = || {
             let details = BackupDetailsJson::Written {
@@ -164,8 +158,8 @@ impl Command for Backup {
             warn_if_stale(true, missing);
         } else if !one_moment {
             note(
-                "roundtable: this backup has whole transactions, but is not of one moment: the leaders answer too \
-                 slowly. Stop the writers first, or back up closer to the nodes",
+                "roundtable: this backup has whole transactions, but is not a snapshot of one moment, because the \
+                 leaders respond too slowly. Stop the writers first, or run the backup closer to the nodes",
             );
         }
         output.beside_data(to_stdout).answer(text, json)?;
@@ -228,22 +222,13 @@ pub(crate) fn warn_if_stale(is_stale: bool, missing: &[PartitionId]) {
     }
 }
 
-/// The datasets and scripts of a backup, to follow its keys in a sentence.
-pub(crate) fn with_datasets(datasets: u64, scripts: u64) -> String {
-    let named = |(count, what): (u64, &str)| match count {
-        0 => String::new(),
-        1 => format!(", 1 {what}"),
-        _ => format!(", {} {what}s", units::count(count)),
-    };
-    [(datasets, "dataset"), (scripts, "script")].map(named).concat()
-}
-
-/// What a backup doesn't hold.
-fn without(summary: &BackupSummary) -> String {
-    match summary.left_out {
-        0 => "without locks".to_owned(),
-        count => format!("without locks and {} of the datasets and scripts", units::count(count)),
-    }
+/// What a backup holds, as in `9 keys, 1 dataset and 2 tickets`. Counts of 0 are left out, except for keys.
+pub(crate) fn contents(keys: u64, datasets: u64, scripts: u64, tickets: u64) -> String {
+    let others = [(datasets, "dataset"), (scripts, "script"), (tickets, "ticket")];
+    let others = others.into_iter().filter(|(count, _)| *count > 0).map(|(count, noun)| counted(count, noun));
+    let mut parts: Vec<String> = std::iter::once(counted(keys, "key")).chain(others).collect();
+    let last = parts.pop().unwrap_or_default();
+    if parts.is_empty() { last } else { format!("{} and {last}", parts.join(", ")) }
 }
 
 impl From<BackupError> for Failure {
@@ -277,6 +262,13 @@ impl From<BackupError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_contents_are_a_list_in_words() {
+        assert_eq!(contents(0, 0, 0, 0), "0 keys");
+        assert_eq!(contents(1, 0, 2, 0), "1 key and 2 scripts");
+        assert_eq!(contents(9001, 1, 0, 2), "9,001 keys, 1 dataset and 2 tickets");
+    }
 
     #[test]
     fn a_failure_says_that_there_is_no_backup() {

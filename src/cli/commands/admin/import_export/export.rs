@@ -39,29 +39,30 @@ Examples:
   roundtable export user/ --from monday.rtb | roundtable import - --if-absent
   roundtable export --from monday.rtb --summary
 
-Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
-in Base64. No export has versions or fencing tokens: for those, use `backup`.
+Each line has a key, its value and its remaining time to live, in the format that `import` reads. Bytes that are not \
+UTF-8 are in Base64. An export has no versions or fencing tokens; to save those, use `backup`.
 
-The keys of a swarm are sorted, and shown as they were at one moment. So the output begins when all keys are fetched; \
-a large export waits in a temporary file. Exit code 4: the keys kept changing until --timeout.")]
+An export from a swarm is a sorted, consistent snapshot. The output therefore begins only when all keys are fetched, \
+and a large export is buffered in a temporary file. Exit code 4: the keys kept changing until --timeout.")]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Export {
-    /// Print only keys that begin with this
+    /// Print only keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
     /// Print only this Redis database, 0 to 15; by default `all`
     #[arg(long, value_name = "N", value_parser = databases)]
     database: Option<Box<[Database]>>,
-    /// Read this backup, without any swarm
+    /// Read the keys from this backup; no swarm is needed
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Only check the backup, and say what it holds and when it was taken
     #[arg(long, requires = "from", conflicts_with = "database")]
     summary: bool,
-    /// With --from: don't count the time since the backup against a key's time to live
+    /// With --from: don't subtract the time since the backup from the keys' times to live
     #[arg(long, requires = "from", conflicts_with = "summary")]
     ignore_time_off: bool,
-    /// Print keys as they arrive. A key that is written meanwhile may be missing, and so may half of a transaction
+    /// Print keys as they arrive. The output may lack keys that are written while the command runs, and may show only
+    /// part of a transaction
     #[arg(long, conflicts_with = "from")]
     live: bool,
     /// Print the keys of one moment, which is the default

@@ -22,7 +22,7 @@ use crate::output::render::Output;
 use roundtable_client::report::plural::counted;
 use roundtable_net::future::spawn_blocking;
 
-/// Write the keys of a file, or copy those of a Redis
+/// Import keys from a file or from a Redis server
 #[derive(Debug, Args)]
 #[command(after_help = r#"Examples:
   roundtable import users.jsonl
@@ -31,9 +31,12 @@ use roundtable_net::future::spawn_blocking;
   consul kv export | roundtable import -
   etcdctl get --prefix '' -w json | roundtable import -
 
-Replaces keys of the same name, and leaves all others. Times to live count from now. If a line of a file is invalid, nothing is written. If a line from a pipe is invalid, the lines before it are written. After an interruption, import again.
+Replaces keys with the same name, and leaves all other keys unchanged. Times to live count from now. If a line of a \
+file is invalid, nothing is written. If a line from a pipe is invalid, the lines before it are written. After an \
+interruption, import again.
 
-From a Redis or Valkey server, the command copies all databases, or the one in the address, and changes nothing there. Each key is copied as it was at one moment, but different keys at different moments. Use rediss:// for TLS.
+From a Redis or Valkey server, the command copies all databases, or the one in the address, and changes nothing there. \
+Each key is copied atomically, but the copy is not a snapshot of all keys. Use rediss:// for TLS.
 
 The command names each key that it leaves out, and then exits with 1. It also exits with 1 if the source says that it is incomplete."#)]
 pub(crate) struct Import {
@@ -44,10 +47,10 @@ pub(crate) struct Import {
     /// Keep keys that exist
     #[arg(long)]
     if_absent: bool,
-    /// File with the password of the Redis
+    /// File with the Redis server's password
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// PEM file with the certificates to trust for rediss://; by default those of the system
+    /// PEM file with the certificates to trust for rediss://; by default the system's certificates
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
 }

@@ -8,7 +8,7 @@ use tokio::fs::File;
 
 use super::export::Lines;
 use super::line::Shown;
-use crate::commands::admin::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
+use crate::commands::admin::backup::{BackupDetailsJson, BackupJson, contents, warn_if_stale};
 use crate::commands::admin::restore::note_expired;
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
@@ -121,7 +121,7 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
                 BackupMethod::Stale => "made with --stale",
             }
             .to_owned(),
-            counted(keys, "key") + &with_datasets(datasets, scripts),
+            contents(keys, datasets, scripts, 0),
         ];
         lines.extend(
             databases.iter().map(|(number, keys)| format!("  database {number}: {}", counted(*keys, "key"))),

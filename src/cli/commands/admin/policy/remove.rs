@@ -23,15 +23,16 @@ use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_ring::PolicyChange;
 use roundtable_wire::{ListPeers, NodeStatus, SwarmView};
 
-/// Take a dead or stopped node out of the swarm for good
+/// Permanently remove a dead or stopped node from the swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The other nodes rebuild the node's replicas at once, and the command waits for that. If too few nodes are left, they \
-go on with fewer replicas. It refuses if a partition has no quorum without the node, or if a dataset needs its blocks. \
-It also finds a replaced node that `members` no longer lists, and the members then stop dialling its address.
+The other nodes rebuild the node's replicas immediately, and the command waits until they finish. If too few nodes are \
+left, they continue with fewer replicas. The command refuses if a partition has no quorum without the node, or if a \
+dataset needs the node's blocks. You can also remove a replaced node that `members` no longer lists, so that the \
+members stop dialling its address.
 
-The secret stays the same. If the node starts again on its directory, it joins as a new one. For a node that still \
-runs, use `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
+The secret stays the same. If the node starts again with its data directory, it joins as a new node. For a node that \
+still runs, use `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
 pub(crate) struct Remove {
     /// The node's name, or the end of its id
     node: String,

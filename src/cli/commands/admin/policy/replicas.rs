@@ -26,8 +26,8 @@ use roundtable_wire::{NodeStatus, SwarmView};
 With 3 replicas, any one node may fail. With 5 replicas and at least 5 nodes, any two may fail; the data then needs two \
 thirds more memory and disk space, and a write waits for three nodes.
 
-The swarm serves during a change. The command waits until all partitions have the new number of replicas; the blocks \
-of datasets follow in the background.")]
+The swarm keeps serving during a change. The command waits until all partitions have the new number of replicas; the \
+blocks of datasets follow in the background.")]
 pub(crate) struct Replicas {
     /// The number of replicas to keep from now on
     #[arg(value_parser = parse_count)]

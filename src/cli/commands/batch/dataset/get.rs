@@ -18,7 +18,7 @@ use roundtable_core::text::Encoder;
 
 /// Read a dataset
 #[derive(Debug, Args)]
-#[command(after_help = "Writes exactly the bytes that were put. Exit code 3: no such dataset.")]
+#[command(after_help = "Writes exactly the bytes that `dataset put` stored. Exit code 3: no such dataset.")]
 pub(super) struct Get {
     /// The dataset's name
     #[arg(value_name = "DATASET")]

@@ -48,7 +48,7 @@ impl Command for List {
                 let DatasetSummary { id, format, blocks, records, bytes } = dataset.summary;
                 table.row([
                     printable(name),
-                    units::count(records),
+                    records.to_string(),
                     units::bytes(bytes),
                     blocks.to_string(),
                     format.to_string(),

@@ -27,11 +27,11 @@ Examples:
   roundtable dataset put people people.csv --as csv
   roundtable dataset put model model.bin --replace
 
-The dataset appears at one moment, when all of it is written. It is cut into blocks of at most 1 MiB, each with as many \
-replicas as a key. Without --as, it is stored as lines, or as bytes if a line is longer than a block. `sort` and `job run` \
-can't read bytes.
+The dataset appears atomically, once all of it is written. It is split into blocks of at most 1 MiB, each with as many \
+replicas as a key. Without --as, it is stored as lines, or as bytes if a line is longer than a block. `sort` and `job \
+run` can't read bytes.
 
-After --replace, reads of the old dataset can go on for ten minutes, unless the nodes need the room.
+After --replace, reads of the old dataset can continue for ten minutes, unless the nodes need the space.
 
 Exit code 4: not written, because the dataset exists or is at another version.")]
 pub(super) struct Put {
@@ -40,8 +40,8 @@ pub(super) struct Put {
     name: Key,
     /// The file to write; `-` reads standard input
     file: PathBuf,
-    /// The format: lines, records (each after its length, 32 bits little endian), csv (a line end in a quoted cell does
-    /// not end a record; also for tabs and semicolons), or bytes
+    /// The format: lines, records (each preceded by its length as 32 bits, little endian), csv (quoted cells may
+    /// contain line breaks; also for tab and semicolon separators), or bytes
     #[arg(long = "as", value_name = "FORMAT", value_parser = parse_format)]
     stored_as: Option<Format>,
     /// Replace the dataset if it exists

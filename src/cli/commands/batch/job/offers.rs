@@ -14,8 +14,8 @@ use roundtable_wire::Callers;
 /// List the commands that members offer
 #[derive(Debug, Args)]
 #[command(
-    after_help = "VERSION is a checksum of the command's words and of the files that they name. All commands of \
-a node share its slots."
+    after_help = "VERSION is a checksum of the command line and of the files that it names. All commands of a node \
+share that node's slots."
 )]
 pub(super) struct Offers {}
 

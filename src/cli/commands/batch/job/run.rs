@@ -59,9 +59,9 @@ Examples:
   roundtable job run thumb --input photos.txt --keep-going
 
 Every node has these programs: count; word-count [unicode]; frequency [FIELD]; top N [FIELD]; distinct; grep TEXT. \
-FIELD is a number, or a name in the header. `unicode` finds words by Unicode's rules, also in text without spaces. \
-A process that embeds a node can register others (NodeBuilder::program). A WebAssembly component is \
-uploaded as the dataset .program/HASH; it can only read its input and write its output.
+FIELD is a number, or a name in the header. `unicode` finds words by Unicode's rules, even in text without spaces. A \
+process that embeds a node can register others (NodeBuilder::program). A WebAssembly component is uploaded as the \
+dataset .program/HASH; it can only read its input and write its output.
 
 A command that nodes offer ({HOW_TO_OFFER}) runs once for each record, and its output \
 keeps the order of the input. A record may run up to three times, if its node is lost or may be broken.
@@ -86,10 +86,11 @@ pub(super) struct Run {
     arguments: Vec<OsString>,
     #[command(flatten)]
     table: TableOptions,
-    /// The kind of records in the output; by default that of the input, and lines for keys
+    /// The kind of records in the output; by default the same as in the input, or lines with --keys
     #[arg(long = "output-as", value_name = "RECORDS")]
     output_records: Option<Format>,
-    /// Go on if your program or command fails at a record; list those records, and save them as the next input
+    /// Continue if your program or command fails on a record; list the failed records, and save them as input for
+    /// another run
     #[arg(long, conflicts_with = "keys")]
     keep_going: bool,
     /// The file for the failed records; by default a new one in this directory
@@ -97,7 +98,7 @@ pub(super) struct Run {
     failed: Option<PathBuf>,
     #[command(flatten)]
     command: CommandOptions,
-    /// Records of each task; by default each processor of each node gets several tasks
+    /// Number of records per task; by default each processor of each node gets several tasks
     #[arg(long, value_name = "N", conflicts_with = "keys")]
     per_task: Option<NonZeroU32>,
     /// Time limit of a call of your program, or of a task; at most 10m, and 24h for a command
@@ -106,7 +107,7 @@ pub(super) struct Run {
     /// Memory limit of a WebAssembly task; at most 1GiB
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, default_value = "256MiB")]
     task_memory: u64,
-    /// Instruction limit of a WebAssembly call or task, approximately
+    /// Approximate instruction limit of a WebAssembly call or task
     #[arg(long, value_name = "FUEL", default_value_t = Limits::default().fuel)]
     task_fuel: u64,
     /// Output limit of a task

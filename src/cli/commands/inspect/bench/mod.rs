@@ -54,11 +54,11 @@ const DIGITS: u8 = 3;
 Examples:
   roundtable bench
   roundtable bench --op get --clients 64 --seconds 30
-  roundtable bench --op lock --clients 16            each its own locks
+  roundtable bench --op lock --clients 16            separate locks per client
   roundtable bench --op lock --clients 16 --keys 1   one lock for all
   roundtable bench --op mixed --pipeline 16 --format json > result.json
 
-The keys get a new prefix below bench/, and are removed afterwards, unless --keep is given.")]
+The keys get a new prefix under bench/, and are removed afterwards, unless --keep is given.")]
 pub(crate) struct Bench {
     #[command(flatten)]
     plan: Plan,

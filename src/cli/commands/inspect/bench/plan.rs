@@ -40,10 +40,13 @@ pub(super) enum Mix {
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Plan {
-    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two keys in a transaction; held1, held2: put under a lock, with or without its tag; day: 90 % gets, popular keys, values of 16 B to 64 KiB; publish: a message, until a subscriber has it; request: to the owner of a shard, which answers
+    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two
+    /// keys in a transaction; held1, held2: put under a lock, with or without its tag; day: 90 % gets, popular keys,
+    /// values of 16 B to 64 KiB; publish: a message, until a subscriber has it; request: to the owner of a shard, until
+    /// it responds
     #[arg(long = "op", value_name = "OPERATION", value_enum, default_value_t)]
     pub(super) mix: Mix,
-    /// Clients at work at the same time
+    /// Number of concurrent clients
     #[arg(long, value_name = "N", default_value = "64", value_parser = parse_count)]
     pub(super) clients: usize,
     /// Concurrent operations of each client
@@ -62,13 +65,13 @@ pub(super) struct Plan {
     /// Connections to the swarm, shared by the clients
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_count)]
     pub(super) connections: usize,
-    /// Let any replica answer a get; the value may be old
+    /// Let any replica serve a get; the value may be old
     #[arg(long)]
     pub(super) stale: bool,
     /// Give each connection a cache of 64 MiB; its gets are never stale
     #[arg(long, conflicts_with = "stale")]
     pub(super) cached: bool,
-    /// Write and remove keys that begin with this, even if they exist; by default a new prefix below bench/
+    /// Write and remove keys with this prefix, even if they already exist; by default a new prefix under bench/
     #[arg(long, value_name = "TEXT", default_value_t = new_prefix(), hide_default_value = true)]
     pub(super) prefix: String,
     /// Leave the keys in the store

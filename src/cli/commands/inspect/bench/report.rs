@@ -240,7 +240,7 @@ mod tests {
         report.errors.insert("unknown".to_owned(), 2);
         let text = report.text();
         assert!(text.contains("errors    3 no quorum\nerrors    2 unknown"), "{text}");
-        assert!(text.contains("put: 1_000 operations in 2s, 500 per second"), "{text}");
+        assert!(text.contains("put: 1,000 operations in 2s, 500 per second"), "{text}");
         assert_eq!(report.json()["failed"], 5);
     }
 }

@@ -25,15 +25,16 @@ use crate::output::render::Output;
 /// Check this machine, and say how to fix problems
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the \
-swarm. It shows the swarm's problems, as `members` does, and names each dataset that can't be read or lacks copies. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
-connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
-removes it, and changes nothing else.
+Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the swarm. \
+It shows the swarm's problems, as `members` does, and names each dataset that can't be read or lacks copies. It \
+reports other swarms with the same name on the network, and nodes on the network that it can't reach. To check the \
+connection to a remote node, give --server. The command writes a file of 60 KiB to the disk, removes it, and changes \
+nothing else.
 
 Exit code 1: there is a problem.")]
 pub(crate) struct Doctor {
-    /// Check the disk of this directory; by default the disks of the nodes that run here, or else that of your state
-    /// directory
+    /// Check the disk of this directory; by default the disks of the nodes that run here, or else the disk of your
+    /// state directory
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
     /// Check when the certificate in this PEM file expires

@@ -1,5 +1,6 @@
 //! `members`: shows the swarm's members as one node sees them.
 
+mod summary;
 mod watch;
 
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::Command;
-use crate::commands::admin::upgrade::{level_text, version_json, version_text};
+use crate::commands::admin::upgrade::{level_text, version_json};
 use crate::connect::outages::{AtOutage, Follower};
 use crate::connect::{Target, connect};
 use crate::output::advice::aimed;
@@ -22,7 +23,6 @@ use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
-use roundtable_client::report::plural::some_of;
 use roundtable_client::report::view::{alive, leads, memory_text, name, plain_address, standing};
 use roundtable_client::{Client, UpgradeStatus};
 use roundtable_core::id::NodeId;
@@ -36,22 +36,23 @@ const SPARE_COLUMNS: [&str; 6] = ["PROGRAM", "LEADS", "PING", "MEMORY", "LABELS"
 /// Show the swarm's members
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A narrow terminal gets fewer columns; `roundtable members | cat` shows all.
+The first line says whether reads and writes work, and the last line whether a node may stop. A narrow terminal gets \
+fewer columns; `roundtable members | cat` shows all of them.
 
 With --watch, each line has an event, a member, its state, its address and its labels, separated by tabs. The events \
 are `listed` at the start, then `joined`, `stopped`, `died`, `returned`, `left`, and `updated` for new addresses or \
-labels. A watch needs no quorum, and goes on through another node when its own is gone.
+labels. A watch needs no quorum, and reconnects to another node if its node is lost.
 
-The command runs once for the list, then for each change, one at a time. If it fails, the watch goes on. It gets these \
-variables:
+The command runs once for the list, then for each change, one at a time. If it fails, the watch continues. The command \
+gets these variables:
   ROUNDTABLE_EVENT           the event
-  ROUNDTABLE_HOSTS           the hosts of all members that live now, separated by spaces
+  ROUNDTABLE_HOSTS           the hosts of all live members, separated by spaces
   ROUNDTABLE_MEMBER          the id of the member that has changed
   ROUNDTABLE_MEMBER_NAME     its name
   ROUNDTABLE_MEMBER_HOST     its IP address or host name
   ROUNDTABLE_MEMBER_LABELS   its labels, as in rack=7,role=web")]
 pub(crate) struct Members {
-    /// Only the members with this label; if repeated, only those with all
+    /// Show only members with this label; if repeated, only members with all the labels
     #[arg(long, value_name = "NAME=VALUE", value_parser = Labels::of_user)]
     label: Vec<Labels>,
     /// Print the members, then each change
@@ -114,7 +115,9 @@ pub(crate) async fn answer(
         + &crowded_text(view)
         + replicas_text(&checkup)
         + &problems_text(&checkup.problems());
-    let text = listing(view, &shown, statuses, Some((&upgrade, peers)), output)
+    let text = fitted(&summary::availability(&checkup), output)
+        + "\n\n"
+        + &listing(view, &shown, statuses, Some((&upgrade, peers)), output)
         + &fitted(&format!("{notes}\n{}", checkup.health().text()), output);
     Ok((text, checkup.beside(members_json(&checkup, &shown, &upgrade))))
 }
@@ -129,7 +132,7 @@ pub(crate) fn members_text(
     listing(view, &Shown { details, is_chosen: false }, statuses, None, output)
 }
 
-/// The table of members, with round trips, versions and the level if they are known.
+/// The table of members, with round trips and versions if they are known, and the level during an upgrade.
 fn listing(
     view: &SwarmView,
     shown: &Shown,
@@ -162,7 +165,7 @@ fn listing(
             memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
         ];
         let more = details.map(|(upgrade, peers)| {
-            [peers.of(member.node).round_trip_text(), version_text(upgrade, member.node)]
+            [peers.of(member.node).round_trip_text(), summary::program(upgrade, member.node)]
         });
         table.row(
             cells
@@ -172,16 +175,14 @@ fn listing(
         );
     }
     let alive = alive(view);
-    let led = view.leaders.iter().flatten().count();
-    let level = details.map_or_else(String::new, |(upgrade, _)| format!("\n{}", level_text(upgrade)));
+    let upgrade = details.map(|(upgrade, _)| upgrade).filter(|upgrade| summary::is_upgrading(upgrade));
+    let level = upgrade.map_or_default(|upgrade| format!("\n{}", level_text(upgrade)));
     if let Some(width) = output.columns() {
         table.narrow(width, &SPARE_COLUMNS);
     }
     let summary = format!(
-        "swarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
-        view.name,
-        view.swarm,
-        some_of(led, view.partitions, "partition", ["has", "have"]),
+        "swarm `{}` {}: {alive} alive; * marks the node that responded{level}",
+        view.name, view.swarm
     );
     format!("{}\n\n{}", table.render(output), fitted(&summary, output))
 }
@@ -196,7 +197,8 @@ fn is_cut_off(view: &SwarmView, details: &MemberDetails) -> bool {
 }
 
 fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
-    let line = "\nthe node that answered is cut off, or the members that it misses are down; this list shows only what it sees";
+    let line = "\nthe node that responded is cut off, or the members that it can't reach are down; this list \
+                shows only what that node sees";
     if is_cut_off(view, details) { line.to_owned() } else { String::new() }
 }
 

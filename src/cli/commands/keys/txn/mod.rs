@@ -43,16 +43,17 @@ Lines that begin with # are ignored. Example:
   incr seats-sold
   END
 
-Quote a word as a whole if it has a space or a quote, as in: put server '{"port":80}'
-Within '...', all is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf %q`.
+If a word contains a space or a quote, quote the whole word: put server '{"port":80}'
+Within '...', everything is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf \
+    %q`.
 
 A script can quote any text in this way:
   esc() { printf '%s\n' "$1" | sed 's/[\"]/\\&/g; $!s/$/\\n/' | tr -d '\n'; }
   printf 'put motto "%s"\n' "$(esc "$text")" | roundtable txn
 
-Exit code 4: a condition does not hold, nothing was changed."#;
+Exit code 4: a condition does not hold, so nothing was changed."#;
 
-/// Change several keys at once, or none
+/// Change several keys in one transaction
 #[derive(Debug, Args)]
 #[command(after_help = format!("{HELP}{ON_STEPS}"))]
 pub(crate) struct Txn {

@@ -33,21 +33,21 @@ Examples:
   roundtable watch --dataset model -- sh -c 'cat >new && mv new model.bin'
 
 Prints the current value first. Changes in quick succession may appear as one. Without --prefix, the removal of the \
-key is not shown. Ctrl-C or --count ends the watch.
+key is not shown. Stop the watch with Ctrl-C or --count.
 
 With --prefix, it prints a line for each existing key, then one for each change. A line has key, version and value, \
 separated by tabs; a deleted key has the version `deleted`.
 
-A watch survives a failover. An outage longer than --timeout ends it, unless you give --reconnect. Any watch ends with exit \
-code 6 when its swarm rejects its secret.
+A watch survives a failover. It exits after an outage longer than --timeout, unless you give --reconnect. Every watch \
+exits with code 6 if the swarm rejects its secret.
 
 A command runs once at the start, then after each change, one run at a time. Changes during a run cause one more run, \
-so the last run sees the last state. If it fails, the watch goes on, as it does through any outage. Its standard input \
-is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the version, and is empty if the key is \
-missing. With --count 1, the exit code is that of the command.
+so the last run sees the last state. The watch continues if the command fails, and through any outage. The command's \
+standard input is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the version, and is empty if \
+the key is missing. With --count 1, the exit code is that of the command.
 
-With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. The keys \
-are of one moment, so a run never sees half of a transaction. ROUNDTABLE_ATOMIC is always 1.
+With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. The keys are a \
+consistent snapshot, so a run never sees part of a transaction. ROUNDTABLE_ATOMIC is always 1.
 
 With --dataset, that file is the whole dataset, and ROUNDTABLE_DATASET_VERSION has its version. The watch notices a \
 replacement within a second. The command doesn't run while the dataset is missing.{ON_COMMANDS}"))]
@@ -64,7 +64,7 @@ pub(crate) struct Watch {
     /// Stop after N lines, or N runs of the command
     #[arg(long, value_name = "N")]
     count: Option<NonZeroUsize>,
-    /// Go on after an outage, and print what has changed meanwhile
+    /// Continue after an outage, and print what changed during it
     #[arg(long)]
     reconnect: bool,
     /// The command to run instead of printing, and its arguments

@@ -49,16 +49,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause in which a person reads the lines so far.
 const READING: Duration = Duration::from_millis(1200);
 
-/// See a swarm survive a crash: a demo on this machine
+/// Show a swarm surviving a crash, on this machine
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The demo keeps nothing, and its nodes end with it. Its swarm is called `demo`; your own swarms are not \
-touched.")]
+The demo saves no data, and its nodes stop when it exits. Its swarm is called `demo`, and it doesn't touch your own \
+swarms.")]
 pub(crate) struct Demo {
     /// Number of nodes, 3 to 16
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=16))]
     nodes: u8,
-    /// End the nodes and exit after the crash, instead of waiting for Ctrl-C
+    /// Stop the nodes and exit after the crash, instead of waiting for Ctrl-C
     #[arg(long)]
     once: bool,
     /// Be one of the nodes, until standard input ends

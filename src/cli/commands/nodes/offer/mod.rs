@@ -33,9 +33,9 @@ const USE_A_SCRIPT: &str = "offer a script that takes the record as \"$1\", as i
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
 pub(crate) struct OfferOptions {
-    /// Let admins run a command here with `job run NAME`, outside any sandbox (repeatable). It gets a record on
-    /// standard input, or in place of a word {}; the words {1}, {2} are its cells. With NAME,write=COMMAND, write
-    /// rights suffice
+    /// Let admins run a command here with `job run NAME`, outside any sandbox (repeatable). The command gets a record
+    /// on standard input, or in place of the argument {}; the arguments {1}, {2} stand for the record's cells. With
+    /// NAME,write=COMMAND, clients with write rights may run it too
     #[arg(long, value_name = "NAME=COMMAND", env = "ROUNDTABLE_PROGRAM", hide_env_values = true, value_delimiter = '\n', value_parser = parse_here, hide = !HAS_SERVICE_AND_OFFERS)]
     program: Vec<TypedOffer>,
     /// How many of these commands run at once; by default one for each processor

@@ -77,7 +77,7 @@ pub(crate) async fn start(
             if status.code() == Some(Code::Usage.number().into()) { Code::Usage } else { Code::Failed };
         return Err(Failure::new(
             code,
-            format!("not started: the node has ended ({status}). Its log is {}", path.display()),
+            format!("not started: the node exited ({status}). Its log is {}", path.display()),
         ));
     }
     let mut end = if plan.in_memory && plan.data_dir.is_none() { "leave" } else { "stop" }.to_owned();
@@ -93,7 +93,7 @@ pub(crate) async fn start(
     Ok(output.answer(
         || {
             format!(
-                "the node runs in the background, and logs to {}; `roundtable {end}` ends it",
+                "the node runs in the background, and logs to {}; `roundtable {end}` stops it",
                 path.display()
             )
         },

@@ -24,15 +24,15 @@ use roundtable_node::{MemberChange, NodeEvent, Reach};
 
 const JOINS_ITSELF: &str = "is this node's own address, and it has no other to join, so it waits until a member finds \
     it. Give --join the address of a member. To create a swarm here, start with --lan instead of --join.";
-const WAITS_FOR_SECOND: &str = "this node was given its secret, so its swarm may exist on another machine. It waits for a \
-    member, or for a second new node that will hold data. To create a swarm of one, give --expect 1 at the first start only.";
-const NO_MULTICAST: &str = "\n--listen turns multicast off, so this node and those of other machines don't find each other \
-    by themselves: all but the first need --join";
-const ON_ONE_DISK: &str = "has stopped: this node goes on alone, and writes are on one disk until it is back";
+const WAITS_FOR_SECOND: &str = "this node was given its secret, so its swarm may exist on another machine. It waits \
+    for a member, or for a second new node that will hold data. To create a swarm of one, give --expect 1";
+const NO_MULTICAST: &str = "\n--listen turns multicast off, so nodes on different machines can't discover each other: \
+    every node except the first needs --join";
+const ON_ONE_DISK: &str =
+    "has stopped: this node continues alone, and writes are on one disk until it is back";
 const DISK_HANGS: &str =
     "the disk hangs: other nodes accept writes if they are a majority, and reads continue";
-const WITHOUT_DATA: &str =
-    "this node holds no data, and may end at any time. With --weight 1 or more it takes a share.";
+const WITHOUT_DATA: &str = "this node holds no data, and may stop at any time. To give it a share of the data, use --weight 1 or more.";
 const DISK_FULL: &str = "disk full: other nodes accept writes if they are a majority, and reads continue. \
     Free space on this disk, or delete datasets.";
 const DIRECTORY_GONE: &str = "the data directory is gone: other nodes accept writes if they are a majority, and reads \
@@ -136,7 +136,10 @@ impl EventPrinter {
         match event {
             NodeEvent::Listening(address) => format!("listening on {}", plain_address(address)),
             NodeEvent::Looking => format!("looking for nodes of the swarm `{}`", self.swarm),
-            NodeEvent::Expecting { met: 1, .. } if !self.has_expect => WAITS_FOR_SECOND.to_owned(),
+            NodeEvent::Expecting { met: 1, .. } if !self.has_expect => {
+                let when = if self.data_dir.is_some() { "at the first start only" } else { "at every start" };
+                format!("{WAITS_FOR_SECOND} {when}.")
+            }
             NodeEvent::NotCreated { directory } => name_taken(&self.swarm, directory).message,
             NodeEvent::OtherSwarm { wanted, found } => {
                 format!("not joined: {}. This node keeps waiting.", stranger(*wanted, *found))
@@ -199,7 +202,7 @@ impl EventPrinter {
             NodeEvent::StorageFull => DISK_FULL.to_owned(),
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
             NodeEvent::StorageHangs => DISK_HANGS.to_owned(),
-            NodeEvent::StorageAnswers => "the disk answers again".to_owned(),
+            NodeEvent::StorageAnswers => "the disk responds again".to_owned(),
             NodeEvent::MemoryFull => MEMORY_FULL.to_owned(),
             NodeEvent::MemoryNotFull => "memory no longer full: writes continue".to_owned(),
             NodeEvent::TooLarge { partition, node, bytes } => format!(
@@ -210,8 +213,9 @@ impl EventPrinter {
             ),
             NodeEvent::WithoutData => WITHOUT_DATA.to_owned(),
             NodeEvent::DependsOnMemory { nodes } => format!(
-                "WARNING: the data here has a quorum only with {}, in memory. If such a node ends without \
-                 leaving, the swarm stops. Start more nodes with disks, or let those leave and join again.",
+                "WARNING: the data here has a quorum only with {}, in memory. If a node in memory exits without \
+                 leaving, the swarm stops serving. Start more nodes with disks, or let the nodes in memory leave and \
+                 join again.",
                 units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
             ),
             NodeEvent::OnOneDisk { until } => format!("{} {ON_ONE_DISK}", name(*until)),
@@ -219,7 +223,7 @@ impl EventPrinter {
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
             NodeEvent::Removed => "this node was removed while it was away, and holds nothing now".to_owned(),
-            NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
+            NodeEvent::Stopping => "stopping at a client's request".to_owned(),
             NodeEvent::Draining { remaining } => {
                 format!("leaving: {} to move", counted(*remaining, "replica"))
             }
@@ -400,6 +404,16 @@ mod tests {
         assert!(!says(EventPrinter::new("default", true, &exact), NodeEvent::Joined(SwarmId(7))));
         assert!(!says(EventPrinter::new("default", false, &exact), NodeEvent::Created(SwarmId(7))));
         assert!(!says(printer(true), NodeEvent::Created(SwarmId(7))));
+    }
+
+    #[test]
+    fn a_node_in_memory_needs_expect_at_every_start() {
+        let advice = |directory: Option<&str>| {
+            let printer = printer(true).expecting(false).storing_in(directory.map(Path::new));
+            printer.text(&NodeEvent::Expecting { met: 1, expected: 2 })
+        };
+        assert!(advice(None).ends_with("give --expect 1 at every start."));
+        assert!(advice(Some("data")).ends_with("give --expect 1 at the first start only."));
     }
 
     #[test]

@@ -22,16 +22,16 @@ const HEADINGS: [(&str, &str); 6] = [
 /// The lines of `-h`.
 const USUAL: &str = "\
 --lan                   Listen on the network, and find nodes there
---join CODE             Join a swarm by a code, a ticket or an address
---swarm SWARM           Run a node of this swarm, whichever is current
---name NAME             Name the node; by default it has the host's name
---background            Free the terminal
+--join CODE             Join a swarm with a code, a ticket or an address
+--swarm SWARM           Run a node of this swarm, not of the current one
+--name NAME             The node's name; by default the host name
+--background            Run the node in the background
 --data-dir DIR          Keep the data in this directory
 --in-memory             Keep nothing on disk
 --new                   Set the data of earlier nodes aside
 --weight N              The node's share of the data; with 0 it holds none
---redis [ADDRESS]       Answer Redis clients
---http [ADDRESS]        Answer over HTTP: a live page, metrics and keys
+--redis [ADDRESS]       Accept Redis clients
+--http [ADDRESS]        Serve HTTP: a live page, metrics and keys
 --program NAME=COMMAND  Offer a command to `job run`";
 
 /// Puts an option under its heading.

@@ -52,8 +52,8 @@ use roundtable_ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_wire::Labels;
 
 const AS_SERVICE: &str = if HAS_SERVICE_AND_OFFERS {
-    " `roundtable service install` takes the same options, and starts the node at each boot. Beside that service, `up` \
-     holds no data unless you give --weight or --data-dir."
+    " `roundtable service install` takes the same options, and starts the node at each boot. While that service runs, \
+     a node started with `up` holds no data unless you give --weight or --data-dir."
 } else {
     ""
 };
@@ -67,19 +67,19 @@ Who can join depends on where the node listens:
   roundtable up --join 4-violin-harbor   the same, with a code from `invite`
   roundtable up --lan --open             everyone who reaches it. No secret!
 
-The node keeps its data in a directory of its own below {STATE_DIRECTORY}. \
-Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
-same addresses and ports, with the same weight and zone. To remove a node for good, use `roundtable leave`.{AS_SERVICE}
+The node keeps its data in its own directory under {STATE_DIRECTORY}. Ctrl-C stops the node. The next `up` continues \
+with that data, in the same swarm and on the same addresses and ports, with the same weight and zone. To remove a node \
+permanently, use `roundtable leave`.{AS_SERVICE}
 
-With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
-once (exit code 130)."))]
+With --in-memory, Ctrl-C moves the node's data to other nodes, then stops it; a second Ctrl-C stops it immediately \
+    (exit code 130)."))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag that people type")]
 pub(crate) struct Up {
     // First: clap takes the values of the other fields out of the matches.
     #[command(flatten)]
     given: line::Given,
-    /// Join a swarm by a code from `roundtable invite`, by a ticket (@FILE, or - for standard input) or by a node's
-    /// address (192.168.1.7:7400); repeatable
+    /// Join a swarm with a code from `roundtable invite`, a ticket (@FILE, or - for standard input) or a node's address
+    /// (192.168.1.7:7400); repeatable
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -89,16 +89,16 @@ pub(crate) struct Up {
     )]
     pub(crate) join: Vec<Hidden<String>>,
     /// With --lan or --join: create a swarm only when N new nodes have found each other. Choose more than half of your
-    /// nodes, so that they create only one swarm. The default is 2 if the node is given its secret, and otherwise 1
+    /// nodes, so that they create only one swarm. The default is 2 if you give the node a secret, and otherwise 1
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
     expect: Option<NonZeroUsize>,
-    /// The node's name, which commands show and accept; by default the host's name
+    /// The node's name, which commands show and accept; by default the host name
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_NAME", hide_env_values = true, value_parser = parse_name)]
     name: Option<String>,
-    /// Listen on all interfaces, and be found by multicast DNS
+    /// Listen on all interfaces, and let other nodes find this one by multicast DNS
     #[arg(long, env = "ROUNDTABLE_LAN", hide_env_values = true)]
     lan: bool,
-    /// Use no secret: everyone who reaches this machine may join, read and write
+    /// Use no secret: anyone who can reach this machine may join, read and write
     #[arg(long, env = "ROUNDTABLE_OPEN", hide_env_values = true)]
     open: bool,
     /// Do not look for nodes by multicast DNS
@@ -114,13 +114,13 @@ pub(crate) struct Up {
         value_delimiter = ','
     )]
     listen: Vec<String>,
-    /// Tell others to reach this node at this address (repeatable): a forwarded port, or a name
+    /// Tell other nodes and clients to connect to this address, such as a forwarded port or a host name; repeatable
     #[arg(long, value_name = "ADDRESS", env = "ROUNDTABLE_ANNOUNCE", hide_env_values = true, value_delimiter = ',', value_parser = parse_announced)]
     announce: Vec<String>,
-    /// Listen on this port; by default the node's last one, or the first free one from 7400
+    /// Listen on this port; by default the port that the node used last time, or the first free port from 7400
     #[arg(long, value_name = "PORT", env = "ROUNDTABLE_PORT", hide_env_values = true)]
     port: Option<u16>,
-    /// Keep the data in this directory instead of one below the user's state directory
+    /// Keep the data in this directory instead of under the user's state directory
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     pub(crate) data_dir: Option<PathBuf>,
     /// Keep nothing on disk, for a cache or a test: data is lost when the last node stops
@@ -129,7 +129,7 @@ pub(crate) struct Up {
     /// Start without the data of earlier nodes: their directories are renamed, not deleted
     #[arg(long)]
     pub(crate) new: bool,
-    /// Run the node in the background, and return when it is in a swarm; `roundtable stop` ends it
+    /// Run the node in the background, and return once it is in a swarm; stop it with `roundtable stop`
     #[arg(long)]
     background: bool,
     /// Number of partitions if this node creates the swarm; the default, 32, suits up to 16 nodes. `roundtable grow`
@@ -143,8 +143,8 @@ pub(crate) struct Up {
     /// Rebuild a crashed node's replicas on other nodes after this time; by default 30s
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REPLACE_AFTER", hide_env_values = true, value_parser = parse_duration)]
     replace_after: Option<Duration>,
-    /// Don't count the time in which the whole swarm was off, or since the backup of --restore, against a key's time to live. Give this to all nodes if
-    /// their clocks may be wrong at boot
+    /// Pause the keys' times to live while the whole swarm is off, and between a backup and its --restore. Set this on
+    /// all nodes if their clocks may be wrong at boot
     #[arg(long, env = "ROUNDTABLE_IGNORE_TIME_OFF", hide_env_values = true)]
     ignore_time_off: bool,
     /// Space for datasets on this node, for example 20GiB; by default 16GiB
@@ -158,15 +158,15 @@ pub(crate) struct Up {
     /// container, at most 1GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_JOB_MEMORY", hide_env_values = true, value_parser = parse_job_memory)]
     job_memory: Option<u64>,
-    /// This node's share of the data, relative to other nodes; by default it follows from the memory limit. With 0, the
-    /// node holds no data. That is the default with --in-memory if at least half of the members with data have disks
+    /// This node's share of the data, relative to other nodes; by default it depends on the memory limit. With 0, the
+    /// node holds no data. With --in-memory, the default is 0 if at least half of the members with data have disks
     #[arg(long, value_name = "N", env = "ROUNDTABLE_WEIGHT", hide_env_values = true)]
     weight: Option<u32>,
-    /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones.
-    /// An empty name takes the zone back
+    /// The rack or availability zone of this machine: if every node has a zone, a partition's replicas go to different
+    /// zones. An empty name removes the node's zone
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
     zone: Option<String>,
-    /// A label by which `roundtable members` finds this node, such as role=web; repeatable, up to 512 bytes in all
+    /// A label by which `roundtable members` finds this node, such as role=web; repeatable, up to 512 bytes in total
     #[arg(long, value_name = "NAME=VALUE", env = "ROUNDTABLE_LABEL", hide_env_values = true, value_parser = Labels::of_user)]
     label: Vec<Labels>,
     /// Be a member of this pool of shards, and answer each request with its body. For `benches/peers`

@@ -76,8 +76,7 @@ impl OtherSwarms {
             return Ok(Vec::new());
         };
         if !(output.terminal && !output.json() && io::stdin().is_terminal()) {
-            let advice =
-                format!("{}. This node creates another swarm beside it.", how_to_join(self.is_service));
+            let advice = format!("{}. This node creates a separate swarm.", how_to_join(self.is_service));
             self.tell(name, &found, &advice, output)?;
             return Ok(Vec::new());
         }
@@ -219,7 +218,7 @@ async fn typed() -> io::Result<String> {
 
 fn print_question() -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    write!(stdout, "type the code from there to join, or `{CREATE}` to create another swarm beside it: ")?;
+    write!(stdout, "type the code from there to join, or `{CREATE}` to create a separate swarm: ")?;
     stdout.flush()
 }
 

@@ -45,8 +45,8 @@ pub(crate) async fn loss_without(node: &Node) -> Option<String> {
         HealthReport::look(&client, client.view().await.ok()?, HealthScope::Quorum).await.lost_by_end();
     (lost > 0).then(|| {
         format!(
-            "until it is back, the other nodes have no quorum in {}, and refuse reads and writes there. To remove \
-             a node for good, let `roundtable leave` move its data while it runs.",
+            "until it is back, the other nodes have no quorum in {}, and refuse reads and writes there. To remove a \
+             node permanently, let `roundtable leave` move its data while it runs.",
             units::partitions(lost)
         )
     })

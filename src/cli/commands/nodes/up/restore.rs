@@ -28,14 +28,16 @@ const UNREADABLE_BACKUP: u128 = 0;
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
 pub(super) struct FromBackup {
-    /// Found a swarm from this backup, and let clients and nodes in when all of it is restored. A node that has done so
-    /// just starts
+    /// Create a swarm from this backup, and accept clients and other nodes once it is fully restored. A node that has
+    /// already restored a backup starts normally
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_RESTORE", hide_env_values = true)]
     pub(super) restore: Option<PathBuf>,
-    /// With --restore: replace the swarm that made the backup, with its name and secret. Refused while that has a quorum
+    /// With --restore: replace the swarm that made the backup, using the same name and secret. Refused while the
+    /// original swarm has a quorum
     #[arg(long, requires = "restore", env = "ROUNDTABLE_TAKE_OVER", hide_env_values = true)]
     take_over: bool,
-    /// With --restore: make the backup's tickets valid again, even those that were revoked after it, and list them
+    /// With --restore: make the backup's tickets valid again and list them, including tickets that were revoked after
+    /// the backup
     #[arg(long, requires = "restore", env = "ROUNDTABLE_TICKETS", hide_env_values = true)]
     tickets: bool,
 }
@@ -49,8 +51,8 @@ impl Up {
         let refused = |why: &str| Err(Failure::new(Code::Usage, format!("not restored: {why}")));
         if !self.join.is_empty() || self.expect.is_some() || self.weight == Some(0) {
             return refused(
-                "--restore founds a swarm. Leave --join, --expect and --weight 0 out, and let the other nodes \
-                 join this one.",
+                "--restore creates a swarm. Leave --join, --expect and --weight 0 out, and let the other nodes join \
+                 this one.",
             );
         }
         if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && asked.is_new(target)? {
@@ -179,7 +181,9 @@ impl FromBackup {
 }
 
 fn unfinished(cause: &Failure) -> Failure {
-    let message =
-        format!("{}\nThe node has served nobody, and ends. To continue, repeat the command.", cause.message);
+    let message = format!(
+        "{}\nThe node exits without having served any client. To continue, repeat the command.",
+        cause.message
+    );
     Failure::new(cause.code, message)
 }

@@ -33,8 +33,8 @@ use roundtable_node::{Node, NodeEvent, Reach};
 use roundtable_ports::http::Server as HttpServer;
 use roundtable_ports::redis::Server as RedisServer;
 
-const EXPELLED: &str = "this node was expelled, and has ended. Nothing on its disk was deleted. To come back as a new node, give \
-     --join with a new code, and --new or an empty --data-dir.";
+const EXPELLED: &str = "this node was expelled, and has stopped. Nothing on its disk was deleted. To come back as a \
+     new node, give --join with a new code, and --new or an empty --data-dir.";
 
 /// Why a node has ended without an error.
 #[derive(Debug, PartialEq, Eq)]
@@ -204,7 +204,7 @@ impl NodeRun<'_> {
             return leave(&node, events, &printer, signals, output).await.map(|()| Ending::Asked);
         }
         note(&match share.weight {
-            Some(0) => "stopping: this node holds no data, so the swarm goes on as before".to_owned(),
+            Some(0) => "stopping: this node holds no data, so the swarm is not affected".to_owned(),
             _ => format!("stopping: the data stays here. {}.", storage.how_to_continue()),
         });
         stop_node(&node, &storage).await;
@@ -251,7 +251,7 @@ async fn leave(
     signals: &mut Signals,
     output: Output,
 ) -> Result<(), Failure> {
-    note("leaving: moving data to other nodes. To end at once, press Ctrl-C again.");
+    note("leaving: moving data to other nodes. To exit immediately, press Ctrl-C again.");
     let mut leaving = std::pin::pin!(node.leave());
     loop {
         tokio::select! {
@@ -265,7 +265,7 @@ async fn leave(
             _ = signals.next() => {
                 return Err(Failure::new(
                     Code::Interrupted,
-                    "ended at once: data without a copy on another node is lost",
+                    "exited immediately: data without a copy on another node is lost",
                 ));
             }
         }

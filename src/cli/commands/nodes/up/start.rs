@@ -41,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) const NO_DIRECTORY: &str = "not started: no directory is free";
-const REMOVED: &str = "this node was removed, and has ended. Start it again to join as a new one.";
+const REMOVED: &str = "this node was removed, and has stopped. Start it again to join as a new one.";
 
 /// One run of `up`.
 pub(super) struct NodeRun<'a> {

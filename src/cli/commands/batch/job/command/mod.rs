@@ -39,17 +39,18 @@ const WAITING_NOTICES: usize = 64;
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct CommandOptions {
-    /// Continue the job of a command: run only the missing and failed records, and write the whole output
+    /// Continue an earlier job that ran an offered command: run only the missing and failed records, and write the
+    /// whole output
     #[arg(long)]
     resume: bool,
-    /// Resume although the command has changed
+    /// Resume even if the command has changed
     #[arg(long, requires = "resume")]
     force: bool,
     /// The file that keeps a command's results until the job has succeeded; by default one in
     /// ~/.local/state/roundtable/jobs
     #[arg(long, value_name = "FILE")]
     pub(super) journal: Option<PathBuf>,
-    /// Add no line end to a command's output; by default text gets one if it lacks it
+    /// Don't add a newline to a command's output; by default, text that lacks a final newline gets one
     #[arg(long, conflicts_with = "output_records")]
     exact: bool,
 }
@@ -100,7 +101,8 @@ impl CommandRun<'_> {
             let results = journal.results();
 let failures = journal.failures();
             failure.message = format!(
-                "{}\n{} of {} ran to the end, and {} failed; the results are in {}: to go on, run the job again with --resume",
+                "{}\n{} of {} ran to the end, and {} failed; the results are in {}: to continue, run the job again \
+                 with --resume",
                 cause(&failure),
                 units::count(results + failures),
                 counted(records, "command"),

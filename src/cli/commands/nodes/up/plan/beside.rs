@@ -71,7 +71,7 @@ impl StartPlan {
             return Ok(plan);
         }
         let note = format!(
-            "this node joins beside this machine's service, and holds no data unless you give --weight or \
+            "this machine already has a service, so this node holds no data unless you give --weight or \
              --data-dir.\nTo give your options to the service instead, {}.",
             service.how_to_set("OPTIONS")
         );
