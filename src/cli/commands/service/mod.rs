@@ -6,7 +6,7 @@ mod options;
 pub(crate) mod problems;
 mod remove;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -22,8 +22,8 @@ use crate::local::settings::{Protocol, SavedSettings};
 use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note};
-use crate::systemd::{self, End, Record, unit};
+use crate::output::render::Output;
+use crate::systemd::{self, Record, unit};
 use install::Install;
 use manager::Manager;
 use roundtable_client::connection::DEFAULT_SWARM;
@@ -212,7 +212,7 @@ impl NodeService {
             sleep(POLL_INTERVAL).await;
             self.control("is-active")
                 .map_err(|_| self.status_line().unwrap_or("the node has ended".to_owned()))?;
-            let ready = self.record().map_err(|failure| failure.message)?.filter(is_in_swarm);
+            let ready = self.record().map_err(|failure| failure.message)?.filter(Record::is_in_swarm);
             if ready.as_ref().is_some_and(has_ports) || Instant::now() >= until {
                 return Ok(ready.is_some());
             }
