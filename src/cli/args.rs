@@ -509,6 +509,7 @@ mod tests {
             let files = chapters
                 .map(|entry| entry.path())
                 .filter(|path| path.extension().is_some_and(|end| end == "md"));
+            let mut faults = Vec::new();
             for path in files.chain([root.join("README.md")]) {
                 let text = std::fs::read_to_string(&path).expect("readable");
                 let typed = text.lines().map(|line| line.trim_start().trim_start_matches("$ "));
@@ -517,11 +518,16 @@ mod tests {
                     let line = [" #", " |", " >", " <", " &"]
                         .iter()
                         .fold(line, |line, end| line.split(end).next().unwrap_or(line));
-                    if let Err(error) = parse_words(line) {
-                        panic!("{}: roundtable {line}: {error}", path.display());
+                    // A line that was cut within quotes has no valid quoting.
+                    let words = crate::options::words::split(line)
+                        .unwrap_or_else(|_| line.split_whitespace().map(str::to_owned).collect());
+                    let args = ["roundtable".into()].into_iter().chain(words.into_iter().map(OsString::from));
+                    if let Err(error) = parse(args) {
+                        faults.push(format!("{}: roundtable {line}: {error}", path.display()));
                     }
                 }
             }
+            assert!(faults.is_empty(), "{}", faults.join("\n"));
         }
 
         /// The commands that the messages below a folder advise, with values in place of what they fill in.

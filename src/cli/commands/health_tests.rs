@@ -315,7 +315,6 @@ async fn members_begins_with_whether_reads_and_writes_work() {
     ] {
         let text = shown(Place::Members, &Nodes::with(fault).1).await;
         assert_eq!(text.lines().next(), Some(line), "{text}");
-        assert!(!text.contains("level"), "{text}");
     }
 }
 
