@@ -31,7 +31,7 @@ pub(crate) struct Redis {
     /// File with the password that Redis clients must give; required if other machines can reach the address
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_REDIS_PASSWORD_FILE", hide_env_values = true)]
     redis_password_file: Option<PathBuf>,
-    /// Without a password, accept Redis clients from every account on this machine, not only from yours and root
+    /// Without a password, accept Redis clients from every account on this machine, not only from yours and root's
     #[arg(long, env = "ROUNDTABLE_REDIS_ALL_ACCOUNTS", hide_env_values = true)]
     redis_all_accounts: bool,
     /// Time limit of a Redis command; by default 2500ms. Keep it below the timeout of your clients

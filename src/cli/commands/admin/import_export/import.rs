@@ -31,12 +31,9 @@ use roundtable_net::future::spawn_blocking;
   consul kv export | roundtable import -
   etcdctl get --prefix '' -w json | roundtable import -
 
-Replaces keys with the same name, and leaves all other keys unchanged. Times to live count from now. If a line of a \
-file is invalid, nothing is written. If a line from a pipe is invalid, the lines before it are written. After an \
-interruption, import again.
+Replaces keys with the same name, and leaves all other keys unchanged. Times to live count from now. If a line of a file is invalid, nothing is written. If a line from a pipe is invalid, the lines before it are written. After an interruption, import again.
 
-From a Redis or Valkey server, the command copies all databases, or the one in the address, and changes nothing there. \
-Each key is copied atomically, but the copy is not a snapshot of all keys. Use rediss:// for TLS.
+From a Redis or Valkey server, the command copies all databases, or the one in the address, and changes nothing there. Each key is copied atomically, but the copy is not a snapshot of all keys. Use rediss:// for TLS.
 
 The command names each key that it leaves out, and then exits with 1. It also exits with 1 if the source says that it is incomplete."#)]
 pub(crate) struct Import {

@@ -44,8 +44,7 @@ Lines that begin with # are ignored. Example:
   END
 
 If a word contains a space or a quote, quote the whole word: put server '{"port":80}'
-Within '...', everything is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf \
-    %q`.
+Within '...', everything is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf %q`.
 
 A script can quote any text in this way:
   esc() { printf '%s\n' "$1" | sed 's/[\"]/\\&/g; $!s/$/\\n/' | tr -d '\n'; }
