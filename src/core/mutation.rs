@@ -244,6 +244,8 @@ pub enum Mutation {
     CandidateDoesNotWait,
     /// A leader hands its partition to the owner, although that needs seconds to sync its vote.
     SlowVoterGetsLeadership,
+    /// A node rotates the secret right after its start, when it doesn't know the members without data yet.
+    RotationRightAfterStart,
     /// With older nodes, an atomic scan lists the keys before all partitions record their changes.
     ListingBeforeLastMark,
     /// With older nodes, an atomic scan takes a wait that has ended without an answer for a clean check.

@@ -80,6 +80,9 @@ pub enum NodeEvent {
     SecretChanged,
     /// The other members have shut this node out. It keeps its data. The application should end.
     Expelled,
+    /// This node holds no data, and was away when the swarm's secret changed, so the members refuse it. Its clients'
+    /// calls fail. The application should end, and start again with the new ticket.
+    LockedOut,
     /// A member's state changed, as this node sees it.
     Member {
         /// The member.

@@ -16,6 +16,7 @@ mod member;
 mod member_waits;
 mod older;
 mod same_name;
+mod spreading;
 mod swarm;
 mod warnings;
 
@@ -28,6 +29,7 @@ use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
 pub use same_name::{Creation, SealPurpose, Seeds};
+pub use spreading::AccessUpdate;
 pub use swarm::{
     Handover, JoinedMember, KnownMembers, Leaving, MemberNotes, PastMembers, RememberedMember, StoredBlocks,
     StrandedBlocks, TakesData, WriteAdmission,
@@ -45,10 +47,11 @@ use roundtable_ring::{
     DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount,
 };
 use roundtable_wire::{
-    Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
-    Request, RequestMetrics, Response, StorageStatus, SwarmState,
+    Hello, JobMetrics, Labels, Lineage, ListMembers, Member as _, Message, NodeRequest, PartitionStatus,
+    Refusal, Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
 use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
+use spreading::{AccessState, Deliveries, Lockout};
 use swarm::{LastCopies, LeaveProgress};
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
@@ -122,6 +125,8 @@ pub struct Resume {
     pub partitions: PartitionCount,
     pub growth: Growth,
     pub policy: PlacementPolicy,
+    /// The ancestors of the swarm.
+    pub lineage: Lineage,
     pub level: Level,
     /// Higher than any before the restart.
     pub incarnation: u64,
@@ -183,8 +188,14 @@ pub enum Output {
     AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
     /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
     SaveTwin(Option<roundtable_wire::SwarmConflict>),
-    /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
-    ShareAccess { node: NodeId },
+    /// Send a request of this node to a linked member; report with [`Protocol::call_ended`].
+    Call { call_id: u64, to: NodeId, request: Box<Request>, timeout: Duration },
+    /// Use and persist this access list.
+    ApplyAccess(AccessUpdate),
+    /// Close the link after its queued responses, unless the access list allows it.
+    CloseIfShutOut { node: NodeId },
+    /// Persist the lineage before the next output.
+    SaveLineage { swarm: SwarmId, lineage: Lineage },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
     /// Keep no link to this member, but dial it for a request.
@@ -245,6 +256,10 @@ pub struct Protocol {
     unix_ms: u64,
     /// The nodes that are shut out for good.
     expelled: BTreeSet<NodeId>,
+    access: AccessState,
+    lineage: Lineage,
+    deliveries: Deliveries,
+    lockout: Lockout,
     /// The last reported status of the disk.
     storage: Option<StorageStatus>,
     /// The last reported counts.
@@ -285,6 +300,10 @@ impl Protocol {
             stop_by: None,
             unix_ms: 0,
             expelled: BTreeSet::new(),
+            access: AccessState::default(),
+            lineage: Lineage::default(),
+            deliveries: Deliveries::default(),
+            lockout: Lockout::Admitted,
             storage: None,
             requests: Vec::new(),
             jobs: Vec::new(),
@@ -303,6 +322,7 @@ impl Protocol {
             partitions,
             growth,
             policy,
+            lineage,
             level,
             incarnation,
             members,
@@ -312,6 +332,8 @@ impl Protocol {
             findings,
         } = resume;
         self.config.incarnation = incarnation;
+        self.lineage = lineage;
+        self.access.note_restart(now);
         let mut swarm = self.new_swarm(id, partitions, level, now);
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
@@ -401,6 +423,7 @@ impl Protocol {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
         self.same_name.link_up(node);
+        self.forget_link(node, now);
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }
@@ -413,6 +436,7 @@ impl Protocol {
     pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.link_levels.remove(&node);
         self.unrepeated.remove(&node);
+        self.forget_link(node, now);
         if self.peers.remove(&node).is_none() {
             return;
         }
@@ -459,7 +483,7 @@ impl Protocol {
                 Response::Refused(refusal)
             }
             Request::Node(request) => request.answer(self, now),
-            _ if let Some(why) = self.refusal_of(&request, now) => {
+            _ if let Some(why) = self.refusal_of(&request, now).or_else(|| self.lockout.refusal()) => {
                 Response::Refused(Refusal::BadRequest(why))
             }
             _ => match &mut self.stage {
@@ -651,6 +675,7 @@ impl Protocol {
             Stage::Serving(swarm) => swarm.next_deadline().min(self.dissolving_due()).min(self.next_hello),
             Stage::Left => Timestamp::NEVER,
         };
+        let of_stage = of_stage.min(self.spreading_due());
         of_stage.min(self.member_waits.next_deadline()).min(self.stop_by.unwrap_or(Timestamp::NEVER))
     }
 
@@ -659,6 +684,10 @@ impl Protocol {
         loop {
             if self.outputs.is_empty() {
                 self.advance(now);
+                self.spread(now);
+            }
+            if let Some(update) = self.take_access_update() {
+                return Some(Output::ApplyAccess(update));
             }
             let mut output = self.outputs.pop_front()?;
             if let Output::Send { to, message } = &mut output
@@ -757,6 +786,8 @@ impl Protocol {
             tracing::warn!(%refusal, "the new swarm keeps 3 replicas");
         }
         self.begin(id, self.config.partitions, level);
+        self.lineage.merge(&Lineage::of_new_swarm(level));
+        self.save_lineage(id);
         self.outputs.push_back(Output::Event(NodeEvent::Created(id)));
         self.serve(swarm, now);
     }
@@ -778,6 +809,8 @@ impl Protocol {
         let mut swarm = self.new_swarm(id, partitions, Level::ONE, now);
         swarm.choose_weight(self.config.takes_data, self.config.weight, now);
         self.begin(id, partitions, Level::ONE);
+        self.save_lineage(id);
+        self.access.note_join(now);
         self.outputs.push_back(Output::Event(NodeEvent::Joined(id)));
         self.serve(swarm, now);
     }
@@ -802,12 +835,11 @@ impl Protocol {
         self.namesake = None;
         self.empty = true;
         self.say_hello();
-        let members = self.linked_members(id);
-        if let Stage::Serving(swarm) = &mut self.stage {
-            for node in members {
+        for node in self.linked_members(id) {
+            if let Some(swarm) = self.serving() {
                 swarm.link_up(node, now);
-                self.outputs.push_back(Output::ShareAccess { node });
             }
+            self.meet_member(node, now);
         }
         self.look_for_copies(now);
     }
@@ -847,7 +879,7 @@ impl Protocol {
             Stage::Serving(swarm) if before != after => {
                 if after == Some(swarm.id()) {
                     swarm.link_up(from, now);
-                    self.outputs.push_back(Output::ShareAccess { node: from });
+                    self.meet_member(from, now);
                 } else if before == Some(swarm.id()) {
                     swarm.link_down(from, now);
                 }
@@ -866,6 +898,7 @@ impl Protocol {
                 // This node's application expects the data of others, not a new and empty swarm.
                 self.config.creation = Creation::Never;
             }
+            self.lineage = Lineage::default();
             self.search(HeldData::Nothing, now);
             self.outputs.push_back(Output::Event(NodeEvent::Looking));
         }

@@ -9,7 +9,7 @@ use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_wire::{
-    ChangeLabels, Description, Diagnosis, ExportCopy, Labels, MAX_SHOWN_MEMBERS, Member, MemberList,
+    ChangeLabels, Description, Diagnosis, ExportCopy, Labels, Lineage, MAX_SHOWN_MEMBERS, Member, MemberList,
     MemoryStatus, NodeLoad, NodeMetrics, NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase,
     StorageStatus, SwarmState, SwarmView, Verification,
 };
@@ -239,6 +239,15 @@ impl Member for Protocol {
     fn change_policy(&mut self, swarm: SwarmId, change: PolicyChange, now: Timestamp) -> Result<(), Refusal> {
         let ours = self.serving().ok_or(Refusal::NotServing)?;
         if ours.id() == swarm { ours.change_policy(change, now) } else { Err(Refusal::OtherSwarm) }
+    }
+
+    fn lineage(&self) -> Result<Option<Lineage>, Refusal> {
+        self.joined_swarm().ok_or(Refusal::NotServing)?;
+        Ok(self.level().records_ancestors().then(|| self.lineage.clone()))
+    }
+
+    fn add_lineage(&mut self, swarm: SwarmId, lineage: &Lineage, now: Timestamp) -> Result<(), Refusal> {
+        self.hear_lineage(swarm, lineage, now)
     }
 
     fn growth(&self) -> Growth {

@@ -8,8 +8,9 @@
 //! is one run, bit for bit: [`simulate`] with the same seed gives the same [`Report::digest`].
 //!
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
-//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`protocol` and everything below
-//! it). **What does not**: the tasks and queues of `node::runtime`, libp2p, sockets and frames, the files of
+//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts, the spreading of the access list and
+//! of the lineage (`protocol` and everything below it).
+//! **What does not**: the tasks and queues of `node::runtime`, libp2p, sockets and frames, the files of
 //! `storage`, swarms that dissolve into others, and discovery. Those are tested with real
 //! processes (`tests/it`).
 //!

@@ -261,6 +261,7 @@ impl Simulation {
             self.apart("generations", Self::generations)?;
             self.apart("copies", Self::copies)?;
             self.apart("overlay", Self::overlay)?;
+            self.apart("rotations", Self::rotations)?;
         }
         self.apart("unequal machines", Self::unequal_machines)
     }

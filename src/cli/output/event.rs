@@ -51,6 +51,7 @@ pub(crate) enum EventJson<'a> {
     OneDisk { until: String },
     SecretChanged,
     Expelled,
+    LockedOut,
     Removed,
     NotLeft { reason: &'a str },
     Lost { what: &'a str },

@@ -7,7 +7,7 @@
 //!
 //! **Method.** Members share one [`Secret`]; each ticket of a client has its own. Every member has the [`AccessList`], with
 //! the public keys of the tickets. `net` asks the list about each connection, `wire` says which rights a request needs,
-//! and `node` spreads and saves the list. `docs/security.md` says what an attacker can do.
+//! and `protocol` spreads the list. `docs/security.md` says what an attacker can do.
 
 mod list;
 mod rights;

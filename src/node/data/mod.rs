@@ -264,6 +264,7 @@ impl NodeDirectory {
                 partitions,
                 growth: data.growth,
                 policy: data.policy.clone(),
+                lineage: data.lineage_of(file.swarm),
                 level: data.level,
                 incarnation: file.starts * INCARNATIONS_PER_START,
                 members: file.members.clone(),

@@ -1,6 +1,7 @@
 //! Ends a node in an orderly way when its process or an operator asks for that.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -65,7 +66,7 @@ impl Node {
     }
 
     /// Waits until the node's part in its swarm is over: an operator has run `roundtable stop`, `leave`, `remove` or `expel`
-    /// for it, or it has ended. Then end your work, and call [`Node::shutdown`]. `roundtable stop` waits for that.
+    /// for it, it is [locked out](crate::NodeEvent::LockedOut), or it has ended. Then end your work, and call [`Node::shutdown`]. `roundtable stop` waits for that.
     ///
     /// This catches no signals, and takes no [events](Node::events) from the program. Those say which of these it was.
     pub async fn shutdown_requested(&self) {
@@ -111,6 +112,8 @@ impl Node {
     ///
     /// # Errors
     /// If the process can't catch signals. The node goes on.
+    ///
+    /// With [`io::ErrorKind::PermissionDenied`] if the node was [locked out](crate::NodeEvent::LockedOut). It has ended.
     pub async fn leave_on_signal(&self) -> io::Result<()> {
         let mut signals = roundtable_net::stop_signals()?;
         let before_second = tokio::select! {
@@ -123,6 +126,11 @@ impl Node {
             _ = second.next() => {}
         }
         self.end().await;
+        if self.signals.is_locked_out.load(Ordering::Relaxed) {
+            let why =
+                "the swarm's secret has changed while this node was away. Start it again with a new ticket";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        }
         Ok(())
     }
 }

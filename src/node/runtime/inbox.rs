@@ -59,6 +59,10 @@ pub(crate) enum Input {
     MayCreate(bool),
     /// Take this secret, unless the node has had a swarm. The sender is dropped without an answer then.
     TakeSecret(roundtable_core::access::Secret, oneshot::Sender<()>),
+    /// The access list of this version is on the disk.
+    AccessSaved { version: u64 },
+    /// A request of the protocol has ended. `None`: without a response.
+    CallEnded { call_id: u64, response: Option<Box<Response>> },
     /// A member has said whether it has a data directory.
     HasDisk { node: NodeId, is_durable: bool },
     /// Another swarm has said whether it was restored from a backup of this one.

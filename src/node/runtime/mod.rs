@@ -21,10 +21,10 @@ pub(super) mod dial_back;
 pub(crate) mod dissolve;
 mod forwards;
 pub(crate) mod inbox;
-mod lineage;
 pub(crate) mod relay;
 pub(crate) mod rpc;
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,10 +41,9 @@ use super::runtime::counters::{Counted, Counters};
 use super::runtime::dissolve::{AttemptResult, DissolveAttempt};
 use super::runtime::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
 use super::runtime::rpc::NodeRpc;
-use access::AccessTasks;
 use blocks::BlockTenancy;
 use forwards::Forwarder;
-use lineage::LineageState;
+use roundtable_client::internal::descent_at;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::multiaddr::ip_in;
@@ -58,8 +57,8 @@ use roundtable_protocol::{NodeEvent, Output, Protocol, SealPurpose};
 use roundtable_state_machine::LocalCopy;
 use roundtable_state_machine::{Operation, Query, QueryResult};
 use roundtable_wire::{
-    Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
-    Response, Status, SwarmConflict,
+    Consistency, DialBack, Lineage, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal,
+    Request, Response, Status, SwarmConflict,
 };
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
@@ -89,6 +88,8 @@ pub(super) struct NodeSignals {
     pub(super) asked_to_stop: CancellationToken,
     /// Set when the members have shut the node out.
     pub(super) expelled: CancellationToken,
+    /// Whether the reason for that is a new secret that the node has missed.
+    pub(super) is_locked_out: AtomicBool,
     /// Set when the node has left its swarm.
     pub(super) left: CancellationToken,
     /// Set to end the task, and when it has ended by itself.
@@ -142,8 +143,8 @@ pub(super) struct Runtime {
     blocks: BlockTenancy,
     /// The swarm as `signals` has it.
     swarm: Option<SwarmId>,
-    access: AccessTasks,
-    lineage: LineageState,
+    /// Waits until the latest access list is on the disk.
+    saving_access: JoinSet<()>,
     /// The last administrative act in the log, and its time.
     last_act: Option<(String, Timestamp)>,
     /// The data directory, if the node has one.
@@ -188,8 +189,7 @@ impl Runtime {
             protocol,
             clock: Clock,
             name,
-            access: AccessTasks::default(),
-            lineage: LineageState::default(),
+            saving_access: JoinSet::new(),
             last_act: None,
             data: None,
             disk: StallDetector::default(),
@@ -247,9 +247,7 @@ impl Runtime {
 
     /// Runs until told to stop. An error says why the disk failed.
     async fn serve(&mut self) -> Result<(), String> {
-        if let Some(list) = self.net.access_list() {
-            self.protocol.set_expelled(list.expelled());
-        }
+        self.start_with_access();
         self.protocol.note_date(Clock::unix_ms(), self.clock.now());
         let mut wakes = self.wakes();
         let mut inputs = Vec::with_capacity(MAX_INPUTS_AT_ONCE);
@@ -372,7 +370,6 @@ impl Runtime {
     fn handle_links(&mut self) -> Vec<NodeId> {
         let mut broken = Vec::new();
         for (node, change) in self.inbox.links.take() {
-            self.access.forget(node);
             if let Some(level) = change.up {
                 let now = self.clock.now();
                 if change.down {
@@ -462,6 +459,10 @@ impl Runtime {
             }
             Input::MayCreate(may_create) => self.protocol.set_may_create(may_create),
             Input::TakeSecret(secret, done) => self.take_secret(secret, done),
+            Input::AccessSaved { version } => self.protocol.access_saved(version),
+            Input::CallEnded { call_id, response } => {
+                self.protocol.call_ended(call_id, response.map(|it| *it), now)
+            }
             Input::HasDisk { node, is_durable } => {
                 if let Some(swarm) = self.protocol.serving() {
                     swarm.note_disk_of(node, is_durable);
@@ -499,18 +500,22 @@ impl Runtime {
             }
             Request::Node(NodeRequest::DialBack(DialBack { node })) => self.dial_back(node, respond, now),
             Request::Node(NodeRequest::CountCacheHits(_)) => respond.send(self.rpc.services.cache_hits()),
-            Request::Node(NodeRequest::GetLineage(_)) => respond.send(self.lineage_response()),
-            Request::Node(NodeRequest::AddLineage(request)) => respond.send(self.add_lineage(&request)),
-            Request::Access(request) => self.serve_access(*request, respond),
+            Request::Access(request) => self.serve_access(*request, respond, now),
             _ => self.ask_core(request, respond, arrived, now),
         }
     }
 
-    /// The request has arrived at this time.
-    fn ask_core(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
+    /// Keeps the caller until the core responds, and returns the id for its request.
+    fn add_pending(&mut self, respond: Respond, counted: Option<Counted>) -> u64 {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
-        self.pending.insert(request_id, PendingRequest { respond, counted: Counted::new(&request, arrived) });
+        self.pending.insert(request_id, PendingRequest { respond, counted });
+        request_id
+    }
+
+    /// The request has arrived at this time.
+    fn ask_core(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
+        let request_id = self.add_pending(respond, Counted::new(&request, arrived));
         if let (Request::Node(NodeRequest::Status(_) | NodeRequest::Metrics(_)), Some(data)) =
             (&*request, &self.data)
         {
@@ -558,20 +563,17 @@ impl Runtime {
                 Output::AskForOrigin { node, theirs, ours } => self.ask_for_origin(node, theirs, ours),
                 Output::AskForDescent { node, swarm, wanted } => self.ask_for_descent(node, swarm, wanted),
                 Output::SaveTwin(twin) => self.save_twin(twin),
-                Output::ShareAccess { node } => {
-                    self.share_access(node);
-                    self.share_lineage(node);
-                }
+                Output::Call { call_id, to, request, timeout } => self.call(call_id, to, request, timeout),
+                Output::ApplyAccess(update) => self.apply_access(update),
+                Output::CloseIfShutOut { node } => self.net.close_if_shut_out(node),
+                Output::SaveLineage { swarm, lineage } => self.save_lineage(swarm, &lineage),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
                 Output::CloseIfUnused { node } => self.net.close_if_unused(node),
                 Output::Watch { node, is_watched } => self.net.watch_link(node, is_watched),
                 Output::Forget { node } => self.net.forget(node),
-                Output::Event(event) => {
-                    self.follow_lineage(&event);
-                    self.event(event);
-                }
+                Output::Event(event) => self.event(event),
                 Output::Seal { from, partitions, into, attempt, purpose } => {
                     self.seal(from, partitions, into, attempt, purpose);
                 }
@@ -646,9 +648,10 @@ impl Runtime {
     fn event(&self, event: NodeEvent) {
         tracing::debug!(?event);
         self.signals.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
+        self.signals.is_locked_out.fetch_or(event == NodeEvent::LockedOut, Ordering::Relaxed);
         let ending = match event {
             NodeEvent::Stopping => Some(&self.signals.asked_to_stop),
-            NodeEvent::Expelled => Some(&self.signals.expelled),
+            NodeEvent::Expelled | NodeEvent::LockedOut => Some(&self.signals.expelled),
             NodeEvent::NotCreated { .. } => Some(&self.signals.stop),
             _ => None,
         };
@@ -669,6 +672,22 @@ impl Runtime {
         if let Some(Err(error)) = self.data.as_ref().map(|data| data.keep_twin(twin)) {
             tracing::warn!(%error, "the next start won't know whether this node has given way to its twin");
         }
+    }
+
+    fn save_lineage(&self, swarm: SwarmId, lineage: &Lineage) {
+        if let Some(Err(error)) = self.data.as_ref().map(|data| data.keep_lineage(swarm, lineage)) {
+            tracing::warn!(%error, "the swarm's ancestors are not saved, so a restart may refuse their tickets");
+        }
+    }
+
+    fn call(&mut self, call_id: u64, to: NodeId, request: Box<Request>, timeout: Duration) {
+        let net = self.net.clone();
+        let inputs = self.rpc.inputs.clone();
+        self.errands.spawn(boxed(async move {
+            let response = net.ask(to, &request, (timeout, timeout), None).await.ok().map(Box::new);
+            // The node may have ended.
+            drop(inputs.send(Input::CallEnded { call_id, response }).await);
+        }));
     }
 
     fn forward(&mut self, request_id: u64, to: NodeId, request: Box<Request>) {
@@ -728,6 +747,17 @@ impl Runtime {
             if let Some(is_copy) = is_copy(&net, node, theirs, ours).await {
                 // The node may have ended.
                 drop(inputs.send(Input::Origin { theirs, is_copy, host }).await);
+            }
+        }));
+    }
+
+    fn ask_for_descent(&mut self, node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId>) {
+        let net = self.net.clone();
+        let inputs = self.rpc.inputs.clone();
+        self.errands.spawn(boxed(async move {
+            if let Some(descent) = descent_at(&net, node, swarm, &wanted).await {
+                // The node may have ended.
+                drop(inputs.send(Input::Ancestry { swarm, descent }).await);
             }
         }));
     }

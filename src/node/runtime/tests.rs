@@ -68,6 +68,7 @@ fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> 
         swarm: watch::channel(None).0,
         asked_to_stop: CancellationToken::new(),
         expelled: CancellationToken::new(),
+        is_locked_out: false.into(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     });

@@ -272,6 +272,7 @@ fn signals(protocol: &Protocol) -> NodeSignals {
         client_ports: watch::Sender::default(),
         asked_to_stop: CancellationToken::new(),
         expelled: CancellationToken::new(),
+        is_locked_out: false.into(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     }

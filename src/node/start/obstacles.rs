@@ -143,6 +143,10 @@ impl Watch {
                 "this node was expelled from the swarm `{swarm}`. To come back as a new node, start with a new \
                  ticket for `NodeBuilder::join`, and with an empty `data_dir` if the node has one."
             ),
+            NodeEvent::LockedOut => format!(
+                "the secret of the swarm `{swarm}` has changed while this node was away, so the node serves no more. \
+                 Start it again with a new ticket for `NodeBuilder::join`."
+            ),
             NodeEvent::Removed => format!(
                 "this node was removed from the swarm `{swarm}`, and serves no more. Start it again to join as a \
                  new node."

@@ -141,6 +141,7 @@ impl Protocol {
         let leaving = swarm.is_leaving();
         let holds = swarm.holds();
         swarm.dissolve(&mut self.outputs, now);
+        self.lineage = self.lineage.passed_on(from);
         self.outputs.push_back(Output::Event(NodeEvent::Dissolved { from, into }));
         if leaving {
             return self.left(holds);

@@ -151,6 +151,9 @@ impl Protocol {
         if self.same_name.rivals.note(rival, peer, now) {
             self.report(rival, now);
         }
+        if rival.kind == ConflictKind::NewerSecret {
+            self.note_outdated(rival.prevails, now);
+        }
     }
 
     /// A node for people: its name if that is known, and the end of its id.

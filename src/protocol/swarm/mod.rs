@@ -310,6 +310,11 @@ impl JoinedMember {
         self.driver.link_down(node, now);
     }
 
+    /// Whether a member has no lasting link with this node, but can be dialled for a request.
+    pub(crate) fn is_spare(&self, node: NodeId) -> bool {
+        self.links.is_spare(node, &self.members)
+    }
+
     /// See [`Peers::exchanges_pings`].
     pub(crate) fn exchanges_pings(&self, node: NodeId) -> bool {
         self.peers.exchanges_pings(node)

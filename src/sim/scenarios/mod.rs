@@ -12,6 +12,7 @@
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `readers`: clients read beside large writes, while each node crashes once;
 //! - `recoveries`: nodes return after a forced recovery;
+//! - `rotations`: the secret, the tickets and the lineage change during restarts and network partitions;
 //! - `slow_voter`: a node ends while the disk of another takes seconds for a sync;
 //! - `turns`: near and distant readers list the same busy prefix;
 //! - `unequal`: small machines run beside large ones;
@@ -31,6 +32,7 @@ mod overload;
 #[cfg(test)]
 mod readers;
 mod recoveries;
+mod rotations;
 #[cfg(test)]
 mod slow_voter;
 #[cfg(test)]

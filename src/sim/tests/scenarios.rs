@@ -52,3 +52,12 @@ fn a_recovered_generation_wins_over_the_children_of_the_earlier_one() {
         assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn every_member_gets_a_new_secret_or_reports_that_it_is_locked_out() {
+    finds_in_seeds(Mutation::RotationRightAfterStart, seeds(6), |seed| {
+        let result = Simulation::new(Scenario::of(seed), &Options::default()).rotations();
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+    });
+}

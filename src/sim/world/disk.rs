@@ -6,6 +6,7 @@
 //! replica is what `storage` would find of it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -14,6 +15,7 @@ use rand::rngs::StdRng;
 use super::{Event, World};
 use crate::checks::invariants::stale_reads_stay::Shown;
 use crate::checks::invariants::{disk_stops_nothing, within_level};
+use roundtable_core::access::AccessList;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -21,6 +23,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_protocol::{MemberNotes, Output, Protocol, RememberedMember, Resume};
 use roundtable_replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
 use roundtable_ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
+use roundtable_wire::Lineage;
 
 /// Incarnations reserved for each start of a node, as in `node::data`.
 const INCARNATIONS_PER_START: u64 = 1 << 32;
@@ -55,6 +58,8 @@ pub(crate) struct Disk {
     notes: MemberNotes,
     growth: Growth,
     policy: PlacementPolicy,
+    lineage: Lineage,
+    pub(crate) access: Option<Arc<AccessList>>,
     stored: Stored,
     /// Batches that are not written yet.
     under_way: VecDeque<(u64, Vec<Write>)>,
@@ -92,7 +97,11 @@ impl Disk {
     pub(crate) fn begin(&mut self, id: SwarmId, partitions: PartitionCount) {
         let members = Vec::new();
         self.swarm = Some(SwarmFile { id, partitions, members_before: members.clone(), members });
-        (self.stored, self.growth, self.policy) = Default::default();
+        (self.stored, self.growth, self.policy, self.lineage) = Default::default();
+    }
+
+    pub(crate) fn has_swarm(&self) -> bool {
+        self.swarm.is_some()
     }
 
     /// Drops all data of the swarm.
@@ -222,6 +231,7 @@ impl Disk {
             partitions: swarm.partitions,
             growth: self.growth,
             policy: self.policy.clone(),
+            lineage: self.lineage.clone(),
             level: self.level,
             incarnation: (self.starts + 1) * INCARNATIONS_PER_START,
             members: swarm.members.clone(),
@@ -251,6 +261,7 @@ impl World {
                 disk.level = level;
                 machine.stall_detector.begin();
                 disk.begin(swarm, partitions);
+                disk.access.clone_from(&machine.access);
             }
             Output::Abandon { .. } => {
                 machine.stall_detector.begin();
@@ -263,6 +274,7 @@ impl World {
             // A crash may come before it is written, and nothing must depend on it.
             Output::Grown(growth) if self.rng.random_bool(0.7) => disk.growth = growth,
             Output::SavePolicy(policy) => disk.policy = policy,
+            Output::SaveLineage { lineage, .. } => disk.lineage = lineage,
             Output::Persist { batch, writes } => {
                 machine.stall_detector.note_given(batch);
                 let done = disk.persist(batch, writes, &mut self.rng, now);

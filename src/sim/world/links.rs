@@ -39,15 +39,19 @@ impl World {
         let Some(machine) = self.machines.get_mut(&at) else { return };
         machine.lowest = lowest;
         for peer in self.network.peers(at) {
-            if self.level_between(at, peer) < lowest
-                && let Some(epoch) = self.network.disconnect(at, peer)
-            {
+            if self.level_between(at, peer) < lowest {
                 self.count("older members shut out");
-                self.schedule(Duration::ZERO, Event::LinkDown { at, peer, epoch });
-                self.schedule(Duration::ZERO, Event::LinkDown { at: peer, peer: at, epoch });
-                self.schedule(Duration::from_secs(1), Event::Connect { a: at, b: peer });
+                self.cut_link(at, peer);
             }
         }
+    }
+
+    /// `at` no longer accepts `peer`, which soon dials again.
+    pub(super) fn cut_link(&mut self, at: NodeId, peer: NodeId) {
+        let Some(epoch) = self.network.disconnect(at, peer) else { return };
+        self.schedule(Duration::ZERO, Event::LinkDown { at, peer, epoch });
+        self.schedule(Duration::ZERO, Event::LinkDown { at: peer, peer: at, epoch });
+        self.schedule(Duration::from_secs(1), Event::Connect { a: at, b: peer });
     }
 
     pub(crate) fn link_down(&mut self, at: NodeId, peer: NodeId, epoch: u64) {
@@ -140,6 +144,9 @@ impl World {
             machine.is_up() && !machine.is_paused && machine.lowest <= level
         };
         if !is_ready(a) || !is_ready(b) || self.network.is_blocked(a, b) || self.network.is_blocked(b, a) {
+            return false;
+        }
+        if !self.authenticate(a, b) {
             return false;
         }
         let epoch = self.network.connect(a, b);

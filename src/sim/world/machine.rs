@@ -2,11 +2,13 @@
 //! what `node::runtime` does in a real node, without tasks.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use super::Event;
 use super::clock::MachineClock;
 use super::disk::Disk;
 use super::network::Transmission;
+use roundtable_core::access::{AccessList, Credentials};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
@@ -57,6 +59,12 @@ pub(crate) struct Machine {
     pub(crate) binary: Level,
     /// The lowest level of a peer that it links with.
     pub(crate) lowest: Level,
+    /// The list by which it admits peers; `None`: its swarm is open.
+    pub(crate) access: Option<Arc<AccessList>>,
+    /// The protocol's version of that list.
+    pub(crate) access_version: u64,
+    /// What each peer proved for its last link.
+    pub(crate) credentials: BTreeMap<NodeId, Credentials>,
     /// `None`: the node keeps nothing across a restart.
     pub(crate) disk: Option<Disk>,
     /// When the core must be called next, in world time.
@@ -102,6 +110,9 @@ impl Machine {
             is_visitor: false,
             binary,
             lowest: Level::FLOOR,
+            access: None,
+            access_version: 0,
+            credentials: BTreeMap::new(),
             disk,
             due: Timestamp::NEVER,
             stall_detector: StallDetector::default(),

@@ -4,6 +4,7 @@
 //! driver calls [`World::step`] and is told what concerns clients. The faults are methods (start, crash, pause,
 //! block, ...). `library` runs the real client in it, over the links of `rpc`.
 
+mod access;
 pub(crate) mod clock;
 pub(crate) mod disk;
 pub(crate) mod library;
@@ -14,6 +15,7 @@ pub(crate) mod rpc;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -28,6 +30,7 @@ use roundtable_client::health::HealthReport;
 use roundtable_client::health::differences::Differences;
 use roundtable_client::health::verdict::Health;
 use roundtable_client::layout::Layout;
+use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -75,6 +78,8 @@ pub(crate) enum Event {
     Persisted { node: NodeId, life: u64, batch: u64 },
     /// The disk has written a large snapshot.
     Saved { node: NodeId, life: u64, id: u64 },
+    /// The disk has written the access list.
+    AccessSaved { node: NodeId, life: u64 },
     /// A forwarded request has timed out.
     ForwardTimeout { node: NodeId, life: u64, request_id: u64 },
     /// Check whether a disk keeps up.
@@ -127,7 +132,14 @@ pub(crate) enum StepOutcome {
 #[derive(Debug, Clone, Copy)]
 enum Asker {
     Client(CallId),
-    Node { node: NodeId, request_id: u64 },
+    Node {
+        node: NodeId,
+        request_id: u64,
+    },
+    /// The node's own protocol, for an [`Output::Call`] with this id.
+    Protocol(u64),
+    /// An operator, who finds the response under this number.
+    Operator(u64),
 }
 
 /// The configuration of all nodes in a world.
@@ -198,7 +210,11 @@ pub(crate) struct World {
     pub(crate) reboots: BTreeMap<u8, u32>,
     /// For each swarm that counts as restored, the swarm whose backup that was.
     pub(crate) originals: BTreeMap<SwarmId, SwarmId>,
-    /// The nodes that an operator has expelled.
+    /// The secret of new machines; `None`: their swarm is open.
+    pub(crate) secret: Option<Secret>,
+    /// The responses to an operator's requests.
+    pub(crate) responses: BTreeMap<u64, Response>,
+    /// The nodes that an operator has expelled from an open swarm.
     expelled: BTreeSet<NodeId>,
     queue: BTreeMap<(Timestamp, u64), Event>,
     sequence: u64,
@@ -234,6 +250,8 @@ impl World {
             physical: 1,
             reboots: BTreeMap::new(),
             originals: BTreeMap::new(),
+            secret: None,
+            responses: BTreeMap::new(),
             expelled: BTreeSet::new(),
             queue: BTreeMap::new(),
             sequence: 0,
@@ -296,7 +314,16 @@ impl World {
         let spot = spot.unwrap_or(Spot { zone: None, machine: me.public_key()[0] % self.physical });
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
-        (me, Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.binary) })
+        let access = self.secret.clone().map(|secret| Arc::new(AccessList::new(secret)));
+        (
+            me,
+            Machine {
+                spot,
+                access,
+                joins: self.joins,
+                ..Machine::new(clock, durable.then(Disk::new), self.binary)
+            },
+        )
     }
 
     /// Starts such a machine.
@@ -346,13 +373,19 @@ impl World {
             zone: machine.spot.zone.and_then(|zone| zone.to_string().try_into().ok()),
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
+        if let Some(disk) = machine.disk.as_ref().filter(|_| resume.is_some()) {
+            machine.access.clone_from(&disk.access);
+        }
         // A node that was told to leave and crashed returns as a normal member.
         (machine.is_leaving, machine.is_stopping) = (false, false);
         machine.lowest = Level::FLOOR;
         machine.life += 1;
         let protocol =
             machine.protocol.insert(Protocol::new(me, config, resume, seed, machine.clock.show(now)));
-        protocol.set_expelled(&self.expelled);
+        match &machine.access {
+            Some(list) => protocol.start_with_access(Arc::clone(list)),
+            None => protocol.set_expelled(&self.expelled),
+        }
         if machine.disk.is_some() {
             protocol.note_storage(StorageStatus::default());
         }
@@ -467,13 +500,11 @@ impl World {
 
     /// Calls a core, then carries out its outputs.
     pub(crate) fn with(&mut self, node: NodeId, work: impl FnOnce(&mut Protocol, Timestamp)) {
-        let now = self.now;
+        let (now, unix_ms) = (self.now, self.unix_ms(node));
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let shown = machine.clock.show(now);
         if let Some(protocol) = &mut machine.protocol {
-            let wrong_ms = self.wrong_clock.filter(|(wrong, _)| *wrong == node).map_or(0, |(_, ms)| ms);
-            protocol
-                .note_date((WALL_CLOCK_BEGINS_MS + now.as_millis()).saturating_add_signed(wrong_ms), shown);
+            protocol.note_date(unix_ms, shown);
             work(protocol, shown);
             self.drain(node);
             self.look_at_disk(node);
@@ -481,6 +512,12 @@ impl World {
     }
 
     // -- queries --
+
+    /// What a machine's wall clock shows, in milliseconds of Unix time.
+    fn unix_ms(&self, node: NodeId) -> u64 {
+        let wrong_ms = self.wrong_clock.filter(|(wrong, _)| *wrong == node).map_or(0, |(_, ms)| ms);
+        (WALL_CLOCK_BEGINS_MS + self.now.as_millis()).saturating_add_signed(wrong_ms)
+    }
 
     pub(crate) fn protocol(&self, node: NodeId) -> Option<&Protocol> {
         self.machines.get(&node)?.protocol.as_ref()
@@ -649,6 +686,7 @@ impl World {
             Event::Ask { node, .. }
             | Event::Persisted { node, .. }
             | Event::Saved { node, .. }
+            | Event::AccessSaved { node, .. }
             | Event::LookAtDisk { node, .. }
             | Event::Dial { node, .. }
             | Event::ForwardTimeout { node, .. } => self.receive(node, event),
@@ -700,6 +738,7 @@ impl World {
             }
             Event::Persisted { node, life, batch } if self.lives(node, life) => self.persisted(node, batch),
             Event::Saved { node, life, id } if self.lives(node, life) => self.saved(node, id),
+            Event::AccessSaved { node, life } if self.lives(node, life) => self.access_saved(node),
             Event::LookAtDisk { node, life } if self.lives(node, life) => self.let_in(node),
             Event::Dial { node, life, to, forwards } if self.lives(node, life) => {
                 self.dial_once(node, to);
@@ -739,13 +778,24 @@ impl World {
         }
     }
 
-    fn request(&mut self, node: NodeId, asker: Asker, request: Request) {
+    /// Keeps the caller until there is a response, and returns the id for its request.
+    fn add_asker(&mut self, node: NodeId, asker: Asker) -> u64 {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.asked.insert((node, request_id), asker);
+        request_id
+    }
+
+    fn request(&mut self, node: NodeId, asker: Asker, request: Request) {
+        let request_id = self.add_asker(node, asker);
         if self.machines.get(&node).is_some_and(|machine| request.level() > machine.binary.max(Level::FLOOR))
         {
             return self.respond(node, request_id, Response::Refused(Refusal::Unfinished));
+        }
+        if let Request::Access(request) = request {
+            let caller = if let Asker::Node { node, .. } = asker { node } else { access::CLIENT };
+            let random = self.rng.random();
+            return self.with(node, |it, now| it.access_request(request_id, caller, *request, random, now));
         }
         self.with(node, |protocol, now| protocol.request(request_id, Box::new(request), now));
     }
@@ -768,6 +818,10 @@ impl World {
             Some(Asker::Node { node: first, request_id }) => {
                 self.send(node, first, Transmission::Response { request_id, response });
             }
+            Some(Asker::Protocol(call_id)) => {
+                self.with(node, |protocol, now| protocol.call_ended(call_id, Some(response), now));
+            }
+            Some(Asker::Operator(number)) => drop(self.responses.insert(number, response)),
             None => {}
         }
     }
@@ -849,8 +903,13 @@ impl World {
                     let is_copy = self.originals.get(&theirs) == Some(&ours);
                     self.with(node, |protocol, now| protocol.note_origin(theirs, is_copy, None, now));
                 }
-                // Access lists, tickets and twins belong to the runtime.
-                Output::ShareAccess { .. } | Output::AskForDescent { .. } | Output::SaveTwin(_) => {}
+                Output::Call { call_id, to, request, .. } => {
+                    let request_id = self.add_asker(node, Asker::Protocol(call_id));
+                    self.forward_if_linked(node, request_id, to, *request);
+                }
+                Output::ApplyAccess(update) => self.apply_access(node, update),
+                // Clients have no links here, nodes have no tickets, and none has a twin.
+                Output::CloseIfShutOut { .. } | Output::AskForDescent { .. } | Output::SaveTwin(_) => {}
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),
@@ -868,6 +927,7 @@ impl World {
                 | Output::Remember { .. }
                 | Output::Grown(_)
                 | Output::SavePolicy(_)
+                | Output::SaveLineage { .. }
                 | Output::Save(_)
                 | Output::Discard(_)
                 | Output::Persist { .. } => self.keep(node, output),

@@ -81,9 +81,8 @@ impl NodeCall for GetLineage {
     type Output = Option<Lineage>;
     const LEVEL: Level = Level::SEVEN;
 
-    /// A node's runtime takes this request, so only a member without one gets here, as in the simulator.
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
-        Ok(None)
+    fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
+        member.lineage()
     }
 }
 
@@ -100,9 +99,8 @@ impl NodeCall for AddLineage {
     type Output = ();
     const LEVEL: Level = Level::SEVEN;
 
-    /// As with [`GetLineage`].
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<(), Refusal> {
-        Ok(())
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
+        member.add_lineage(self.swarm, &self.lineage, now)
     }
 }
 

@@ -242,6 +242,22 @@ pub trait Member {
         Err(Refusal::NotServing)
     }
 
+    /// The lineage of the swarm; `None` if its level has no lineages.
+    ///
+    /// # Errors
+    /// If the node is in no swarm.
+    fn lineage(&self) -> Result<Option<Lineage>, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// Adds to the lineage of the swarm.
+    ///
+    /// # Errors
+    /// If the node is not in that swarm.
+    fn add_lineage(&mut self, _swarm: SwarmId, _lineage: &Lineage, _now: Timestamp) -> Result<(), Refusal> {
+        Err(Refusal::OtherSwarm)
+    }
+
     /// How far the swarm has grown, as far as the node knows.
     fn growth(&self) -> Growth {
         Growth::default()

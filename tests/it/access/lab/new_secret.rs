@@ -104,3 +104,35 @@ fn a_rotation_names_the_members_without_data_that_it_locks_out() {
     assert!(said.code == Some(0) && said.err.starts_with("locked out: off.."), "{said:?}");
     assert!(!said.err.contains("runs.."), "{said:?}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_member_without_data_follows_a_rotation_after_a_restart_and_ends_if_it_has_missed_one() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    let disk = lab.file("disk");
+    let flags = ["--lan", "--partitions", "2", "--data-dir", disk.to_str().expect("a name")];
+    lab.up_ready(0, &flags);
+    let ticket = lab.done(0, &["ticket"]);
+    lab.up_ready(1, &["--join", &ticket, "--weight", "0", "--in-memory"]);
+    let await_present = |lab: &Lab, node, count| {
+        let is_present = |it: &&serde_json::Value| it["state"] == "alive" || it["state"] == "suspect";
+        within(LIMIT, "the number of members", || {
+            let view = lab.json(node, &["members"])?;
+            (view["members"].as_array()?.iter().filter(is_present).count() == count).then_some(())
+        });
+    };
+    await_present(&lab, 0, 2);
+
+    lab.kill(0);
+    lab.up_ready(0, &flags);
+    lab.done(0, &["secret", "rotate"]);
+    lab.says(1, "the swarm has a new secret");
+
+    lab.cut(&[0], &[1]);
+    await_present(&lab, 0, 1);
+    lab.done(0, &["secret", "rotate"]);
+    lab.heal();
+    let mut locked_out = lab.nodes.remove(&1).expect("it runs");
+    assert_eq!(locked_out.ended(LIMIT).code(), Some(6), "{}", locked_out.output());
+    assert!(locked_out.output().contains("changed while this node was away"), "{}", locked_out.output());
+}

@@ -107,6 +107,7 @@ impl EventPrinter {
             | NodeEvent::Lost { .. }
             | NodeEvent::NotCreated { .. }
             | NodeEvent::OtherSwarm { .. }
+            | NodeEvent::LockedOut
             | NodeEvent::Expelled => Priority::Error,
             NodeEvent::Member { node, change: MemberChange::Died, .. }
                 if self.stopped.get() != Some(*node) =>
@@ -217,6 +218,7 @@ impl EventPrinter {
             NodeEvent::OnOneDisk { until } => format!("{} {ON_ONE_DISK}", name(*until)),
             NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
+            NodeEvent::LockedOut => "the members refuse this node's secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
             NodeEvent::Removed => "this node was removed while it was away, and holds nothing now".to_owned(),
             NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
@@ -292,6 +294,7 @@ impl EventPrinter {
             NodeEvent::StorageFailed { reason } => EventJson::StorageFailed { reason },
             NodeEvent::SecretChanged => EventJson::SecretChanged,
             NodeEvent::Expelled => EventJson::Expelled,
+            NodeEvent::LockedOut => EventJson::LockedOut,
             NodeEvent::Removed => EventJson::Removed,
             NodeEvent::Stopping => EventJson::Stopping,
             NodeEvent::Draining { remaining } => EventJson::Draining { remaining: *remaining },

@@ -35,6 +35,8 @@ use roundtable_ports::redis::Server as RedisServer;
 
 const EXPELLED: &str = "this node was expelled, and has ended. Nothing on its disk was deleted. To come back as a new node, give \
      --join with a new code, and --new or an empty --data-dir.";
+const LOCKED_OUT: &str = "the swarm's secret has changed while this node was away, so the node has ended. It holds no \
+     data. Start it again; if no other node runs on this machine, give --join with a new code or ticket.";
 
 /// Why a node has ended without an error.
 #[derive(Debug, PartialEq, Eq)]
@@ -178,6 +180,7 @@ impl NodeRun<'_> {
                                 return Ok(Ending::Removed);
                             }
                             NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
+                            NodeEvent::LockedOut => return Err(Failure::new(Code::Unreachable, LOCKED_OUT)),
                             NodeEvent::StorageFailed { .. } => {
                                 return Err(Failure::other(format!(
                                     "the disk failed, so the node acknowledged nothing more and ended. Repair the \
