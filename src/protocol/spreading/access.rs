@@ -324,6 +324,10 @@ impl Protocol {
             self.tell_members(Topic::Access, now);
             if old.list.secret() != list.secret() {
                 self.outputs.push_back(Output::Event(NodeEvent::SecretChanged));
+                // Their senders may be shut out now. Those that keep their links send their lists again.
+                for EarlyList { request_id, .. } in std::mem::take(&mut self.access.early).into_values() {
+                    self.outputs.push_back(Output::Respond { request_id, response: busy() });
+                }
             }
         }
         let version = old.map_or(0, |old| old.version) + 1;
@@ -332,8 +336,7 @@ impl Protocol {
         version
     }
 
-    /// Merges one early list whose sender has turned out to be a member. The next one waits until the result has taken
-    /// effect, because that may cut the link with its sender.
+    /// Merges the early lists whose senders have turned out to be members. Each takes effect before the next one.
     pub(super) fn merge_early_lists(&mut self, now: Timestamp) {
         while self.access.update.is_none()
             && let Some(&node) =

@@ -35,7 +35,7 @@ impl World {
         let ends = [(a, b, &of_b, &of_a), (b, a, &of_a, &of_b)];
         if ends.iter().all(|(_, _, (_, verdict), _)| *verdict == Ok(Rights::Member)) {
             for (at, peer, (credentials, _), _) in ends {
-                self.machines.entry(at).and_modify(|it| drop(it.credentials.insert(peer, *credentials)));
+                self.machines.entry(at).and_modify(|it| _ = it.credentials.insert(peer, *credentials));
             }
             return true;
         }
