@@ -113,7 +113,7 @@ fn a_member_without_data_follows_a_rotation_after_a_restart_and_ends_if_it_has_m
     let flags = ["--lan", "--partitions", "2", "--data-dir", disk.to_str().expect("a name")];
     lab.up_ready(0, &flags);
     let ticket = lab.done(0, &["ticket"]);
-    lab.up_ready(1, &["--join", &ticket, "--weight", "0", "--in-memory"]);
+    lab.up_ready(1, &["--join", &ticket, "--weight", "0"]);
     let await_present = |lab: &Lab, node, count| {
         let is_present = |it: &&serde_json::Value| it["state"] == "alive" || it["state"] == "suspect";
         within(LIMIT, "the number of members", || {
