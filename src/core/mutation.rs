@@ -244,6 +244,8 @@ pub enum Mutation {
     CandidateDoesNotWait,
     /// A leader hands its partition to the owner, although that needs seconds to sync its vote.
     SlowVoterGetsLeadership,
+    /// A node rotates the secret right after its start, when it doesn't know the members without data yet.
+    RotationRightAfterStart,
     /// A leader tells a listing that its keys are quiet, although a transaction has prepared a change of one.
     ListingIgnoresPrepared,
     /// A listing doesn't list a partition again whose leader has lost its record of changes.

@@ -82,6 +82,9 @@ pub enum NodeEvent {
     SecretChanged,
     /// The other members have expelled this node. The node keeps its data. The application should exit.
     Expelled,
+    /// This node holds no data, and was away when the swarm's secret changed, so the members refuse it. Its clients'
+    /// calls fail. The application should end, and start again with the new ticket.
+    LockedOut,
     /// A member's state changed, as this node sees it.
     Member {
         /// The member whose state changed.

@@ -19,6 +19,7 @@ mod member;
 mod member_waits;
 mod older;
 mod same_name;
+mod spreading;
 mod swarm;
 mod warnings;
 
@@ -31,6 +32,7 @@ use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
 pub use same_name::{Creation, SealPurpose, Seeds};
+pub use spreading::AccessUpdate;
 pub use swarm::{
     Handover, JoinedMember, KnownMembers, Leaving, MemberNotes, PastMembers, RememberedMember, StoredBlocks,
     StrandedBlocks, TakesData, WriteAdmission,
@@ -48,10 +50,11 @@ use roundtable_ring::{
     DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount,
 };
 use roundtable_wire::{
-    Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
-    Request, RequestMetrics, Response, StorageStatus, SwarmState,
+    Hello, JobMetrics, Labels, Lineage, ListMembers, Member as _, Message, NodeRequest, PartitionStatus,
+    Refusal, Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
 use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
+use spreading::{AccessState, Deliveries, Lockout};
 use swarm::{LastCopies, LeaveProgress};
 
 /// The interval between *hellos*, the messages in which a node tells each peer which swarm it is in. They are repeated
@@ -141,6 +144,8 @@ pub struct Resume {
     pub growth: Growth,
     /// The operators' decisions about the number of replicas and about removed nodes.
     pub policy: PlacementPolicy,
+    /// The swarm's ancestors: the swarms that it was restored from, or that have dissolved into it.
+    pub lineage: Lineage,
     /// The swarm's level: the version of the protocol and formats that it uses.
     pub level: Level,
     /// The node's new incarnation in gossip, which is higher than every incarnation from before the restart.
@@ -273,11 +278,30 @@ pub enum Output {
     /// With `Some`, persist that this node has given way to a twin (a second process with the same node id), and link
     /// with no member. With `None`, persist that the node serves again.
     SaveTwin(Option<roundtable_wire::SwarmConflict>),
-    /// This node and a linked node are now in the same swarm, so they may merge their access lists and their lists of
-    /// the swarm's ancestors.
-    ShareAccess {
-        /// The linked node that is in the same swarm.
+    /// Send a request of this node to a linked member; report with [`Protocol::call_ended`].
+    Call {
+        /// The id by which the caller reports the response.
+        call_id: u64,
+        /// The member to send the request to.
+        to: NodeId,
+        /// The request to send.
+        request: Box<Request>,
+        /// How long to wait for the response.
+        timeout: Duration,
+    },
+    /// Use and persist this access list.
+    ApplyAccess(AccessUpdate),
+    /// Close the link with a node after its queued responses, unless the access list still allows that node.
+    CloseIfShutOut {
+        /// The node that has just changed the access list, and may have shut itself out.
         node: NodeId,
+    },
+    /// Persist the list of the swarm's ancestors, before the next output.
+    SaveLineage {
+        /// This node's swarm.
+        swarm: SwarmId,
+        /// The swarms that it was restored from, or that have dissolved into it.
+        lineage: Lineage,
     },
     /// Keep a link to this member.
     Keep {
@@ -392,6 +416,10 @@ pub struct Protocol {
     unix_ms: u64,
     /// The nodes that were permanently expelled from the swarm.
     expelled: BTreeSet<NodeId>,
+    access: AccessState,
+    lineage: Lineage,
+    deliveries: Deliveries,
+    lockout: Lockout,
     /// The status of the disk, as the caller last reported it.
     storage: Option<StorageStatus>,
     /// The metrics of the requests to this node, as the node's runtime last reported them. The next field, `jobs`, has
@@ -433,6 +461,10 @@ impl Protocol {
             stop_by: None,
             unix_ms: 0,
             expelled: BTreeSet::new(),
+            access: AccessState::default(),
+            lineage: Lineage::default(),
+            deliveries: Deliveries::default(),
+            lockout: Lockout::Admitted,
             storage: None,
             requests: Vec::new(),
             jobs: Vec::new(),
@@ -451,6 +483,7 @@ impl Protocol {
             partitions,
             growth,
             policy,
+            lineage,
             level,
             incarnation,
             members,
@@ -460,6 +493,8 @@ impl Protocol {
             findings,
         } = resume;
         self.config.incarnation = incarnation;
+        self.lineage = lineage;
+        self.access.note_restart(now);
         let mut swarm = self.new_swarm(id, partitions, level, now);
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
@@ -555,6 +590,7 @@ impl Protocol {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
         self.same_name.link_up(node);
+        self.forget_link(node, now);
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }
@@ -567,6 +603,7 @@ impl Protocol {
     pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.link_levels.remove(&node);
         self.unrepeated.remove(&node);
+        self.forget_link(node, now);
         if self.peers.remove(&node).is_none() {
             return;
         }
@@ -613,7 +650,7 @@ impl Protocol {
                 Response::Refused(refusal)
             }
             Request::Node(request) => request.answer(self, now),
-            _ if let Some(why) = self.refusal_of(&request, now) => {
+            _ if let Some(why) = self.refusal_of(&request, now).or_else(|| self.lockout.refusal()) => {
                 Response::Refused(Refusal::BadRequest(why))
             }
             _ => match &mut self.stage {
@@ -808,6 +845,7 @@ impl Protocol {
             Stage::Serving(swarm) => swarm.next_deadline().min(self.dissolving_due()).min(self.next_hello),
             Stage::Left => Timestamp::NEVER,
         };
+        let of_stage = of_stage.min(self.spreading_due());
         of_stage.min(self.member_waits.next_deadline()).min(self.stop_by.unwrap_or(Timestamp::NEVER))
     }
 
@@ -816,6 +854,10 @@ impl Protocol {
         loop {
             if self.outputs.is_empty() {
                 self.advance(now);
+                self.spread(now);
+            }
+            if let Some(update) = self.take_access_update() {
+                return Some(Output::ApplyAccess(update));
             }
             let mut output = self.outputs.pop_front()?;
             if let Output::Send { to, message } = &mut output
@@ -914,6 +956,8 @@ impl Protocol {
             tracing::warn!(%refusal, "the new swarm keeps 3 replicas");
         }
         self.begin(id, self.config.partitions, level);
+        self.lineage.merge(&Lineage::of_new_swarm(level));
+        self.save_lineage(id);
         self.outputs.push_back(Output::Event(NodeEvent::Created(id)));
         self.serve(swarm, now);
     }
@@ -935,6 +979,8 @@ impl Protocol {
         let mut swarm = self.new_swarm(id, partitions, Level::ONE, now);
         swarm.choose_weight(self.config.takes_data, self.config.weight, now);
         self.begin(id, partitions, Level::ONE);
+        self.save_lineage(id);
+        self.access.note_join(now);
         self.outputs.push_back(Output::Event(NodeEvent::Joined(id)));
         self.serve(swarm, now);
     }
@@ -959,12 +1005,11 @@ impl Protocol {
         self.namesake = None;
         self.empty = true;
         self.say_hello();
-        let members = self.linked_members(id);
-        if let Stage::Serving(swarm) = &mut self.stage {
-            for node in members {
+        for node in self.linked_members(id) {
+            if let Some(swarm) = self.serving() {
                 swarm.link_up(node, now);
-                self.outputs.push_back(Output::ShareAccess { node });
             }
+            self.meet_member(node, now);
         }
         self.look_for_copies(now);
     }
@@ -1004,7 +1049,7 @@ impl Protocol {
             Stage::Serving(swarm) if before != after => {
                 if after == Some(swarm.id()) {
                     swarm.link_up(from, now);
-                    self.outputs.push_back(Output::ShareAccess { node: from });
+                    self.meet_member(from, now);
                 } else if before == Some(swarm.id()) {
                     swarm.link_down(from, now);
                 }
@@ -1023,6 +1068,7 @@ impl Protocol {
                 // This node's application expects the data of others, not a new and empty swarm.
                 self.config.creation = Creation::Never;
             }
+            self.lineage = Lineage::default();
             self.search(HeldData::Nothing, now);
             self.outputs.push_back(Output::Event(NodeEvent::Looking));
         }

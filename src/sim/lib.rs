@@ -11,10 +11,10 @@
 //! is one run, bit for bit: [`simulate`] with the same seed gives the same [`Report::digest`].
 //!
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
-//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`roundtable-protocol` and the crates
-//! below it). **What does not**: the tasks and queues of the runtime in `roundtable-node`, libp2p, sockets and frames,
-//! the files of `roundtable-storage`, swarms that dissolve into others, and discovery. Those are tested with real
-//! processes (`tests/it`).
+//! machines, forwarding of requests, creating a swarm, joining, leaving, restarts, and the spreading of the access list
+//! and of the lineage (`roundtable-protocol` and the crates below it). **What does not**: the tasks and queues of the
+//! runtime in `roundtable-node`, libp2p, sockets and frames, the files of `roundtable-storage`, swarms that dissolve
+//! into others, and discovery. Those are tested with real processes (`tests/it`).
 //!
 //! - `world`: machines, disks, clocks, the network, and one queue of events;
 //! - `workloads`: what clients do;

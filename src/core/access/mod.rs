@@ -7,8 +7,8 @@
 //!
 //! **Method.** Members share one [`Secret`]; each ticket of a client has its own. Every member has the [`AccessList`],
 //! with the public keys of the tickets. `roundtable-net` asks the list about each connection, `roundtable-wire` says
-//! which rights a request needs, and `node` spreads and saves the list. `src/docs/security.md` says what an attacker
-//! can do.
+//! which rights a request needs, and `roundtable-protocol` spreads the list.
+//! `src/docs/security.md` says what an attacker can do.
 
 mod list;
 mod rights;

@@ -80,9 +80,8 @@ pub struct GetLineage;
 impl NodeCall for GetLineage {
     type Output = Option<Lineage>;
 
-    /// A node's runtime takes this request, so only a member without one gets here, as in the simulator.
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
-        Ok(None)
+    fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Self::Output, Refusal> {
+        member.lineage()
     }
 }
 
@@ -98,9 +97,8 @@ pub struct AddLineage {
 impl NodeCall for AddLineage {
     type Output = ();
 
-    /// As with [`GetLineage`].
-    fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<(), Refusal> {
-        Ok(())
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
+        member.add_lineage(self.swarm, &self.lineage, now)
     }
 }
 
