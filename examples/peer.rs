@@ -134,7 +134,7 @@ async fn answer(
     line: &str,
     locks: &mut HashMap<String, LockGuard>,
 ) -> Result<String, Box<dyn Error>> {
-    let client = roundtable::Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(PATIENCE);
+    let client = node.client().with_deadline(PATIENCE).with_quorum_wait(PATIENCE);
     Ok(match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
         ["/put", key, value] => format!("version {}", client.put(key, value).await?),
         ["/get", key] => match client.get(key).await? {

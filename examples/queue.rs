@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn run() -> Result<(), Box<dyn Error>> {
     let mut swarm = TestSwarm::start(3).await?;
-    let client: Client = swarm.node(0).client().with_deadline(MAX_DEADLINE).into();
+    let client: Client = swarm.node(0).client().with_deadline(MAX_DEADLINE);
     let jobs = client.list("jobs");
 
     // In an earlier run, Ada took a job and died.

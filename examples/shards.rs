@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn run() -> Result<(), Box<dyn Error>> {
     let swarm = TestSwarm::start(3).await?;
-    let client = |node| Client::from(swarm.node(node).client().with_deadline(MAX_DEADLINE));
+    let client = |node| swarm.node(node).client().with_deadline(MAX_DEADLINE);
 
     let mut running = JoinSet::new();
     let mut stop_buttons = BTreeMap::new();

@@ -36,7 +36,7 @@ impl Swarm {
         let nodes = TestSwarm::start_with(3, builder).await?;
         let (ticket, mut connections) = (nodes.node(0).client().ticket().await?, Vec::new());
         for _ in 0..CONNECTIONS {
-            connections.push(Client::connect(&ticket).await?.into());
+            connections.push(Client::connect(&ticket).await?);
         }
         Ok(Self { nodes, ticket, connections })
     }

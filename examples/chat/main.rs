@@ -64,7 +64,7 @@ async fn run() -> Result {
         if options.join.is_empty() { builder.swarm("chat-example") } else { builder.join(options.join) };
     let node = builder.start().await?;
     // The type of a node's own client names its network. `from` erases that, so other modules can take a plain `Client`.
-    let client = Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
+    let client = node.client().with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
 
     // However the chat ends, it drops its lock guards here, and the node leaves.
     let ended = tokio::select! {

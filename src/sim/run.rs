@@ -713,7 +713,7 @@ impl Simulation {
             }
             // Its key has moved since it was written.
             Done::Answer(QueryResult::Entry(None)) if !self.world.split.is_empty() => {
-                self.probe(partition, true)
+                self.probe(partition, true);
             }
             Done::Answer(QueryResult::Page { entries, more }) => {
                 let last = entries.last().map_or_default(|(key, _)| key.to_vec());

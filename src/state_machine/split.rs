@@ -188,6 +188,7 @@ impl StateMachine {
     }
 
     /// For a recovery: reduces this state to the data of `span`, which is this partition or one of its descendants.
+    #[must_use]
     pub fn narrowed(mut self, span: Span, rule: KeyRule) -> Self {
         let is_in_half = self.half_holds(span);
         if let Some(half) = self.half.take().filter(|_| is_in_half) {

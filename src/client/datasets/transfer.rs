@@ -193,7 +193,7 @@ impl BlockTransfer {
             match self.ask(placement, node, request.clone(), until.since(self.client.internal().now())).await
             {
                 Answered::NotNow if self.client.internal().now() + pause < until => {
-                    tokio::time::sleep(pause).await
+                    tokio::time::sleep(pause).await;
                 }
                 answered => return answered,
             }

@@ -120,7 +120,7 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
 pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String, ProbeError> {
     let status = status_after_elections(client, node).await?;
     if let Some(conflict) = prevailing(&diagnose(client, node).await) {
-        return Err(ProbeError::Conflict(Box::new(conflict.clone())));
+        return Err(ProbeError::Conflict(Box::new(*conflict)));
     }
     match status.state {
         _ if status.leaving => return Err(ProbeError::Leaving),

@@ -55,7 +55,8 @@ const TURN: Duration = Duration::from_secs(50);
 /// members take turns to send a query: the wall clock numbers the turns, and the order of the members' ids says whose
 /// turn it is. If the clocks disagree, there are as many queries, but at uneven intervals. A member whose multicast has
 /// just stopped working keeps its turn, although its queries reach nobody. Two swarms may then take up to five minutes
-/// to meet. #[derive(Debug, Default)]
+/// to meet.
+#[derive(Debug, Default)]
 pub(crate) struct QuerySchedule {
     /// Whether the dials of any member were failing at the last check. A change restarts the backoff between queries.
     misses_member: bool,

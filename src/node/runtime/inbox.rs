@@ -325,7 +325,7 @@ impl Inlet {
             }
         };
         // Before it is served or forwarded: other members trust this one.
-        if !request.is_allowed(&rights) {
+        if !request.is_allowed(rights) {
             return respond.send(Response::Refused(Refusal::Denied(rights.clone())));
         }
         let Some((request, mut respond)) = self.services.serve(request, body.len(), respond) else {

@@ -462,7 +462,7 @@ impl Runtime {
             Input::TakeSecret(secret, done) => self.take_secret(secret, done),
             Input::AccessSaved { version } => self.protocol.access_saved(version),
             Input::CallEnded { call_id, response } => {
-                self.protocol.call_ended(call_id, response.map(|it| *it), now)
+                self.protocol.call_ended(call_id, response.map(|it| *it), now);
             }
             Input::HasDisk { node, is_durable } => {
                 if let Some(swarm) = self.protocol.serving() {

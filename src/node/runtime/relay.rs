@@ -39,7 +39,7 @@ impl RelayedRequest {
     ) -> Result<Box<Self>, Refusal> {
         let request = decode(body).ok().filter(Request::may_be_relayed);
         let request = request.ok_or_else(|| Refusal::BadRequest("this cannot be relayed".to_owned()))?;
-        if !request.is_allowed(&rights) {
+        if !request.is_allowed(rights) {
             return Err(Refusal::Denied(rights.clone()));
         }
         let bytes = match request {

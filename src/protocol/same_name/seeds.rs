@@ -47,6 +47,7 @@ impl Seeds {
     }
 
     /// Restricts the node to joining one of these swarms, or a successor of one.
+    #[must_use]
     pub fn bound_to(self, bound_to: BTreeSet<SwarmId>) -> Self {
         Self { bound_to, ..self }
     }

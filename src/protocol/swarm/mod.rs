@@ -335,7 +335,7 @@ impl JoinedMember {
                 self.transaction_notices(notices, forwarded, now);
             }
             Message::Metadata { swarm, metadata } if swarm == self.id => {
-                self.hear_metadata(from, metadata, now)
+                self.hear_metadata(from, metadata, now);
             }
             Message::Policy { swarm, policy } if swarm == self.id => self.hear_policy(&policy, now),
             Message::Profiles { swarm, profiles } if swarm == self.id => {
@@ -639,13 +639,13 @@ impl JoinedMember {
                     self.outcome(request_id, result, now);
                 }
                 roundtable_replication::Output::Transactions { partition } => {
-                    self.transactions.changed(partition)
+                    self.transactions.changed(partition);
                 }
                 roundtable_replication::Output::Persist { batch, writes } => {
                     self.outputs.push_back(Output::Persist { batch, writes });
                 }
                 roundtable_replication::Output::Save(snapshot) => {
-                    self.outputs.push_back(Output::Save(snapshot))
+                    self.outputs.push_back(Output::Save(snapshot));
                 }
                 roundtable_replication::Output::Discard(id) => self.outputs.push_back(Output::Discard(id)),
                 roundtable_replication::Output::LeaderChanged { partition, leader } => {
@@ -667,7 +667,7 @@ impl JoinedMember {
                     self.outputs.push_back(Output::Event(event));
                 }
                 roundtable_replication::Output::Grows { depth } => {
-                    self.hear_growth(Growth::towards(depth), now)
+                    self.hear_growth(Growth::towards(depth), now);
                 }
                 roundtable_replication::Output::Unreadable { partition, index } => {
                     tracing::error!(

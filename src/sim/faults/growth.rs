@@ -30,7 +30,7 @@ impl World {
         let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
         let swarm = self.swarm_of(node);
         self.with(node, |protocol, now| {
-            drop(protocol.grow(swarm, DEPTH.min(protocol.growth().depth() + 1), now))
+            drop(protocol.grow(swarm, DEPTH.min(protocol.growth().depth() + 1), now));
         });
     }
 

@@ -257,7 +257,7 @@ impl Simulation {
             self.run_for(RETRY)?;
             match self.world.responses.remove(&number) {
                 Some(Response::Refused(Refusal::NotServing)) => {
-                    number = self.world.operate(node, request.clone())
+                    number = self.world.operate(node, request.clone());
                 }
                 Some(response) => return Ok(response),
                 None => {}

@@ -252,6 +252,7 @@ impl LogEntry {
     }
 
     /// A copy that does not share its bytes.
+    #[must_use]
     pub fn unshared(&self) -> Self {
         let own = Bytes::copy_from_slice;
         Self { data: own(&self.data), context: own(&self.context), ..*self }

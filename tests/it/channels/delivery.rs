@@ -9,7 +9,7 @@ use crate::fixtures::swarm::{client_of, machine, on, start, within};
 
 async fn connect(node: &Node) -> Client {
     let client = within("a client", Client::connect(node.ticket())).await.unwrap();
-    client.with_deadline(MAX_DEADLINE).into()
+    client.with_deadline(MAX_DEADLINE)
 }
 
 async fn next(subscription: &mut Subscription) -> Vec<u8> {

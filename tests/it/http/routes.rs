@@ -824,7 +824,7 @@ async fn long_pages_are_whole_beside_clients_that_read_nothing() {
 #[tokio::test]
 async fn the_port_of_a_node_that_restores_answers_only_health_checks() {
     let swarm = private_swarm(1).await;
-    let client = client_of(swarm.node(0)).into();
+    let client = client_of(swarm.node(0));
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), Access::default()).await.unwrap();
     let server = listener.serve_health(&client);
     let (early, ()) = tokio::join!(ask(&server, "GET /v1/kv/key", &[], ""), async {

@@ -72,8 +72,8 @@ async fn the_clients_of_a_node_or_a_connection_share_one_session() {
         let _guard = client.lock("door").acquire().await.unwrap();
         client.lock_state("door").await.unwrap().unwrap().holders[0].claim.session
     };
-    assert_eq!(session(node.client().into()).await, session(node.client().into()).await);
-    assert_eq!(session(connection.client().into()).await, session(connection.client().into()).await);
+    assert_eq!(session(node.client()).await, session(node.client()).await);
+    assert_eq!(session(connection.client()).await, session(connection.client()).await);
 }
 
 #[tokio::test]
@@ -103,6 +103,6 @@ async fn a_client_does_not_wait_for_the_burst_of_another_of_its_node_or_connecti
     let connection = Connection::builder().join([node.ticket()]).connect().await.unwrap();
     client_of(&node).put("key", "").await.unwrap();
     client_of(&connection).put("key", "").await.unwrap();
-    overtakes(client_of(&node).into(), client_of(&node).into()).await;
-    overtakes(client_of(&connection).into(), client_of(&connection).into()).await;
+    overtakes(client_of(&node), client_of(&node)).await;
+    overtakes(client_of(&connection), client_of(&connection)).await;
 }

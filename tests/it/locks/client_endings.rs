@@ -65,14 +65,14 @@ async fn check_end(swarm: &TestSwarm, client: Client, end: impl Future<Output = 
 async fn closing_releases_only_dropped_guards_and_ends_all_waits() {
     let swarm = private_swarm(1).await;
     let connection = Connection::builder().join([swarm.node(0).ticket()]).connect().await.unwrap();
-    check_end(&swarm, connection.client().into(), connection.close()).await;
+    check_end(&swarm, connection.client(), connection.close()).await;
     assert_eq!(client_of(swarm.node(0)).lock_state("kept").await.unwrap().unwrap().waiters, []);
 }
 
 #[tokio::test]
 async fn leaving_releases_only_dropped_guards_and_ends_all_waits() {
     let swarm = private_swarm(2).await;
-    check_end(&swarm, swarm.node(1).client().into(), swarm.node(1).leave()).await;
+    check_end(&swarm, swarm.node(1).client(), swarm.node(1).leave()).await;
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_return_from_main_releases_dropped_guards() {
     let swarm = private_swarm(1).await;
     for mut runtime in [Builder::new_current_thread(), Builder::new_multi_thread()] {
         let ticket = swarm.node(0).ticket();
-        let main = async { drop(guards(&Client::connect(ticket).await.unwrap().into(), "job").await) };
+        let main = async { drop(guards(&Client::connect(ticket).await.unwrap(), "job").await) };
         spawn_blocking(move || runtime.enable_all().build().unwrap().block_on(main)).await.unwrap();
         within("both are free", async { while taken(&swarm, "job").await != [false; 2] {} }).await;
     }
@@ -102,7 +102,7 @@ async fn the_end_of_a_runtime_releases_the_guards_of_its_tasks_and_closes_its_cl
     for mut runtime in [Builder::new_current_thread(), Builder::new_multi_thread()] {
         let ticket = swarm.node(0).ticket();
         let main = async {
-            let client: Client = Client::connect(ticket).await.unwrap().into();
+            let client: Client = Client::connect(ticket).await.unwrap();
             let mut tasks = JoinSet::new();
             for name in NAMES {
                 let guards = guards(&client, name).await;

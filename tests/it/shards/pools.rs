@@ -131,7 +131,7 @@ async fn a_request_of_another_type_is_refused_and_the_shard_goes_on() {
 async fn a_stuck_function_gets_no_request_that_nobody_waits_for_and_is_cancelled_at_a_handover() {
     let machine = machine();
     let node = start(on(&machine)).await;
-    let client: Client = client_of(&node).into();
+    let client: Client = client_of(&node);
     let (turns, handled, leaves) =
         (Arc::new(Semaphore::new(1)), Arc::new(AtomicU32::new(0)), CancellationToken::new());
     let (given, counted) = (Arc::clone(&turns), Arc::clone(&handled));
@@ -165,7 +165,7 @@ async fn a_member_saves_before_its_own_node_ends() {
     let outside = client_of(swarm.node(0));
     for (node, pool) in [(swarm.node(1), "is sent away"), (swarm.node(2), "leaves"), (swarm.node(3), "stops")]
     {
-        let client: Client = client_of(node).into();
+        let client: Client = client_of(node);
         let member = client.shards(pool).serve(move |shard| {
             let client = client.clone();
             async move {

@@ -119,10 +119,10 @@ impl Command for Stop {
             || format!("{} has stopped; {again}", name(node)),
             || EventJson::Stopped.json_about(node),
         )?;
-        if session.local_nodes().contains(&node) {
-            if let Some(service) = target.service() {
-                service.note_restart(None);
-            }
+        if session.local_nodes().contains(&node)
+            && let Some(service) = target.service()
+        {
+            service.note_restart(None);
         }
         Ok(())
     }

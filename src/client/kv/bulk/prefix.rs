@@ -27,11 +27,11 @@ const PAGE_LIMITS: BatchLimits = BatchLimits { max_growth: 2, ..SLICE_LIMITS };
 #[doc(hidden)]
 impl InternalClient<'_> {
     /// [`Client::delete_prefix`], which tells `progress` from time to time how many keys it has deleted.
-    pub fn delete_prefix_telling<'a>(
+    pub fn delete_prefix_telling(
         self,
         prefix: Vec<u8>,
-        progress: &'a (dyn Fn(u64) + Sync),
-    ) -> Boxed<'a, Result<u64, BulkError>> {
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Boxed<'_, Result<u64, BulkError>> {
         // A stale list could lack a key that was written before the call.
         let client = self.client.with(|options| options.consistency = Consistency::Linearizable);
         boxed(async move {

@@ -110,7 +110,7 @@ impl Drop for ListWait<'_> {
         let key = self.list.key.clone();
         let position = self.position;
         self.list.client.clean_up(async move |client| {
-            drop(client.internal().wait_for_elements(key, None, position).await)
+            drop(client.internal().wait_for_elements(key, None, position).await);
         });
     }
 }

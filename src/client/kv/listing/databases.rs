@@ -128,7 +128,7 @@ impl Reader {
                     .into_iter();
             }
             Ok(QueryResult::NoListing) if listing.is_some() => {
-                self.pages.push(Names { listing: None, ..page })
+                self.pages.push(Names { listing: None, ..page });
             }
             Ok(_) => return Err(unexpected()),
             Err(Error::Split) => {

@@ -45,7 +45,7 @@ impl World {
     fn ask_driver(&mut self, node: NodeId, ask: impl FnOnce(&mut MultiRaft, Timestamp) -> bool) -> bool {
         let mut answer = false;
         self.with(node, |protocol, now| {
-            answer = protocol.serving().is_some_and(|swarm| ask(swarm.driver(), now))
+            answer = protocol.serving().is_some_and(|swarm| ask(swarm.driver(), now));
         });
         answer
     }

@@ -111,16 +111,9 @@ async fn program() {
         let builder = Node::builder().open(true).reach(Reach::Lan).weight(0).join(addresses.split(' '));
         let node = node.insert(Box::pin(builder.start()).await.unwrap());
         node.ready().await;
-        node.client().into()
+        node.client()
     } else {
-        Connection::builder()
-            .join(addresses.split(' '))
-            .timeout(LIMIT)
-            .connect()
-            .await
-            .unwrap()
-            .client()
-            .into()
+        Connection::builder().join(addresses.split(' ')).timeout(LIMIT).connect().await.unwrap().client()
     };
     let client = client.with_deadline(MAX_DEADLINE);
     let counters = client.shards("counters");

@@ -162,14 +162,7 @@ impl EventPrinter {
                 format!("joined the swarm `{}` {swarm}{}", self.swarm, self.invitation())
             }
             NodeEvent::Member { node, change, address, alive } => {
-                let (sign, what) = words(*change, self.stopped.get() == Some(*node));
-                let at = match (change, address) {
-                    (MemberChange::Joined | MemberChange::Recovered, Some(address)) => {
-                        format!(" at {}", plain_address(address))
-                    }
-                    _ => String::new(),
-                };
-                format!("members: {alive} alive ({sign} {}{what}{at})", name(*node))
+                self.member_text(*node, *change, address.as_deref(), *alive)
             }
             NodeEvent::DialFailed { address, reason } => dial_failure(address, reason),
             NodeEvent::Unreached { address, reason } => unreached::warning(address, reason),
@@ -238,6 +231,17 @@ impl EventPrinter {
             NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         }
+    }
+
+    fn member_text(&self, node: NodeId, change: MemberChange, address: Option<&str>, alive: usize) -> String {
+        let (sign, what) = words(change, self.stopped.get() == Some(node));
+        let at = match (change, address) {
+            (MemberChange::Joined | MemberChange::Recovered, Some(address)) => {
+                format!(" at {}", plain_address(address))
+            }
+            _ => String::new(),
+        };
+        format!("members: {alive} alive ({sign} {}{what}{at})", name(node))
     }
 
     fn is_directory_gone(&self) -> bool {

@@ -88,7 +88,7 @@ impl Repair {
                 () = self.blocks.changed() => look_at = Instant::now(),
                 () = sleep_until(wake_at) => {}
                 Some(joined) = self.in_flight.join_next() => match joined {
-                    Ok(outcome) => self.handle(outcome).await,
+                    Ok(outcome) => self.handle(outcome),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     // The runtime shuts down.
                     Err(_) => return,
@@ -164,7 +164,7 @@ impl Repair {
         A::answer_in(self.client.internal().rpc().call(self.me, request.into(), RESPONSE_LIMIT).await.ok()?)
     }
 
-    async fn handle(&mut self, outcome: Outcome) {
+    fn handle(&mut self, outcome: Outcome) {
         let Some(ledger) = &mut self.ledger else { return };
         let now = self.client.internal().now();
         if outcome.changes_store() {

@@ -121,7 +121,7 @@ impl Followed {
             let can_be_sent = self.can_send(*stored);
             match &self.existence.fate {
                 DatasetLiveness::Sealed(numbers) if numbers.binary_search(number).is_err() => {
-                    plan.unused.push(block)
+                    plan.unused.push(block);
                 }
                 DatasetLiveness::Sealed(_) => {
                     let decision = self.decide(block, *stored, situation, peers);

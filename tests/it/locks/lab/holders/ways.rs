@@ -70,7 +70,7 @@ impl Library {
         let (runtime, nodes) = (Runtime::new().unwrap(), (0..NODES).map(node).collect::<Vec<_>>());
         let connection =
             runtime.block_on(async { Connection::builder().join(&nodes).timeout(LIMIT).connect().await });
-        Self { lock, guard: None, client: connection.unwrap().client().into(), runtime }
+        Self { lock, guard: None, client: connection.unwrap().client(), runtime }
     }
 }
 
