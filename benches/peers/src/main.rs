@@ -2,7 +2,7 @@
 
 mod applications;
 mod bulk;
-#[path = "../../../src/cli/commands/look/bench/day.rs"]
+#[path = "../../../src/cli/commands/inspect/bench/day.rs"]
 mod day;
 mod etcd;
 mod failover;
