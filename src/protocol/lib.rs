@@ -928,6 +928,7 @@ impl Protocol {
                 }
                 LeaveProgress::Ended => {
                     self.stage = Stage::Left;
+                    self.end_spreading();
                     self.outputs.push_back(Output::Left);
                 }
             },
@@ -1096,6 +1097,7 @@ impl Protocol {
 
     fn left(&mut self, holds: HeldData) {
         self.stage = Stage::Left;
+        self.end_spreading();
         self.abandon(true, holds);
         self.outputs.push_back(Output::Event(NodeEvent::Left));
         self.outputs.push_back(Output::Left);

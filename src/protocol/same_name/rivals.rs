@@ -161,8 +161,8 @@ impl Protocol {
         if self.same_name.rivals.note(rival, peer, now) {
             self.report(rival, now);
         }
-        if rival.kind == ConflictKind::NewerSecret {
-            self.note_outdated(rival.prevails, now);
+        if let (ConflictKind::NewerSecret, Some(peer)) = (rival.kind, peer) {
+            self.note_outdated(peer, now);
         }
     }
 

@@ -31,12 +31,13 @@ impl Lockout {
 }
 
 impl Protocol {
-    /// A node has called this node's secret outdated. `prevails`: that node seems to be in this node's swarm.
-    pub(crate) fn note_outdated(&mut self, prevails: bool, now: Timestamp) {
+    /// A peer has called this node's secret outdated. That counts only if the peer is a known member: a restored copy of
+    /// the swarm may have changed the secret that both began with.
+    pub(crate) fn note_outdated(&mut self, peer: NodeId, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         let members = swarm.members();
         // A node that still listens may have been cut off before it has heard of any member.
-        let is_own_swarm = prevails || members.is_listening();
+        let is_own_swarm = members.knows(peer) || members.is_listening();
         let is_without_data = members.is_listening() || !members.takes_data();
         let has_data = |node: NodeId| members.get(node).is_some_and(|member| member.weight > 0);
         let is_served = self.linked_members(swarm.id()).into_iter().any(has_data);

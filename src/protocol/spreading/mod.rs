@@ -128,6 +128,12 @@ impl Protocol {
         self.access.respond_to_finished(self.me, &mut self.outputs, now);
     }
 
+    /// The node ends, so the requests about the access list get their responses now. The caller of a rotation needs its
+    /// new ticket.
+    pub(crate) fn end_spreading(&mut self) {
+        self.access.respond_to_finished(self.me, &mut self.outputs, Timestamp::NEVER);
+    }
+
     /// When [`Protocol::spread`] has something to do.
     pub(crate) fn spreading_due(&self) -> Timestamp {
         if matches!(self.stage, Stage::Left) {

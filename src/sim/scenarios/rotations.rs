@@ -20,8 +20,8 @@ use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_protocol::{NodeEvent, Protocol};
 use roundtable_wire::{
-    AccessChange, AccessRequest, AccessResponse, AddLineage, Ancestry, Lineage, Member as _, Refusal,
-    Request, Response,
+    AccessChange, AccessRequest, AccessResponse, AddLineage, Ancestry, ConflictKind, Lineage, Member as _,
+    Refusal, Request, Response, SwarmConflict,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -65,6 +65,7 @@ impl Simulation {
         // From now on, a node finds a restarted one only after a backoff.
         self.world.setting.linking_ms = (1, 2_000);
         self.rotate_after_restart(&roster)?;
+        self.meet_rotated_copy(&roster)?;
         for _ in 0..ROUNDS {
             self.change_during_outage(&mut roster)?;
         }
@@ -94,6 +95,28 @@ impl Simulation {
         self.change_access(roster.with_data[0], &ROTATE)?;
         self.world.count("rotations after a restart");
         self.await_agreement(roster, "a rotation after a restart locks nobody out")
+    }
+
+    /// While the members without data are cut off, a restored copy with a newer secret refuses them. Their own swarm
+    /// still admits them.
+    fn meet_rotated_copy(&mut self, roster: &Roster) -> Result<(), Failure> {
+        let stranger = NodeId::from_public_key(self.world.rng.random());
+        let conflict = SwarmConflict { kind: ConflictKind::NewerSecret, host: None, prevails: true };
+        self.separate(&roster.with_data, &roster.without_data);
+        for _ in 0..3 {
+            self.run_for(5 * SECOND)?;
+            for node in &roster.without_data {
+                self.world.with(*node, |protocol, now| protocol.note_rival(conflict, Some(stranger), now));
+            }
+        }
+        self.world.heal();
+        self.run_for(AGREED)?;
+        match roster.without_data.iter().find(|node| self.has_reported(**node, &NodeEvent::LockedOut)) {
+            Some(node) => {
+                Err(Violation::new("only its own swarm locks a member out", format!("{node:?}")).into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Both sides of a network partition change the list, and a member may crash meanwhile.
