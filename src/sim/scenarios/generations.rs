@@ -244,11 +244,10 @@ pub(super) async fn back_up(client: Client) -> Result<Vec<u8>, Violation> {
 }
 
 pub(super) async fn restore(client: Client, file: Vec<u8>) -> Result<(), Violation> {
-    // A run must not depend on the wall clock.
-    let mode = RestoreMode::Stranger { is_secret_given: false };
+    // Simulated nodes have no tickets to compare with the original's. A run must not depend on the wall clock either.
     client
         .internal()
-        .restore_as(&mut Cursor::new(file), mode, TimeOff::Ignored, |_| {})
+        .restore_as(&mut Cursor::new(file), RestoreMode::Checked, TimeOff::Ignored, |_| {})
         .await
         .map(drop)
         .map_err(failed)

@@ -76,7 +76,7 @@ impl SimulatedRpc {
     pub(crate) fn client(&self, rng: &mut StdRng) -> (Client, Arc<AtomicBool>) {
         let switch = Arc::default();
         let rpc = Self { drops_renewals: Arc::clone(&switch), ..self.clone() };
-        (roundtable_client::internal::client_over(rpc, self.clock(0), StdRng::from_rng(rng)).clone(), switch)
+        (roundtable_client::internal::client_over(rpc, self.clock(0), StdRng::from_rng(rng)), switch)
     }
 
     /// Moves the clients of these links.
