@@ -249,7 +249,7 @@ fn show(
         || match wrong_from {
             Some(host) => {
                 format!(
-                    "a wrong code came from {host}, so the code is no longer valid. The new one is\n\n \
+                    "a wrong code came from {host}, so the code is no longer valid. The new one is\n\n  \
                      {code}\n\n{otherwise}"
                 )
             }
