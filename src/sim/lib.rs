@@ -28,21 +28,28 @@
 #![forbid(unsafe_code)]
 // Unlike a plain `doc(hidden)`, this keeps `missing_docs` at work.
 #![cfg_attr(doc, doc(hidden))]
-#![cfg(any(test, feature = "simulator"))]
 
-mod checks;
-mod coverage;
-mod faults;
-mod features;
-mod run;
-mod scenarios;
-#[cfg(test)]
-mod tests;
-mod workloads;
-mod world;
+cfg_select! {
+    any(test, feature = "simulator") => {
+        mod checks;
+        mod coverage;
+        mod faults;
+        mod features;
+        mod run;
+        mod scenarios;
+        #[cfg(test)]
+        mod tests;
+        mod workloads;
+        mod world;
 
-pub use coverage::Coverage;
-#[cfg(feature = "mutations")]
-pub use features::seeds_for;
-pub use features::{Feature, Scenario, UnknownFeature};
-pub use run::{Failure, Options, Report, simulate};
+        pub use coverage::Coverage;
+        #[cfg(feature = "mutations")]
+        pub use features::seeds_for;
+        pub use features::{Feature, Scenario, UnknownFeature};
+        pub use run::{Failure, Options, Report, simulate};
+    }
+    // The crate is empty, and Cargo would call its dependencies unused.
+    _ => {
+        use roundtable_node as _;
+    }
+}
