@@ -1,5 +1,5 @@
 //! How long the largest entry of each kind occupies a node:
-//! `cargo test --release -p roundtable-core --lib longest_entries -- --ignored --nocapture`. Only an optimised build has a limit.
+//! `cargo test --release -p roundtable-state-machine --lib longest_entries -- --ignored --nocapture`. Only an optimised build has a limit.
 //!
 //! Preload jemalloc (`LD_PRELOAD`), which the command uses: with glibc, one entry pays for all that the test has freed.
 
