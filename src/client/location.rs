@@ -29,7 +29,7 @@ impl Client {
     /// If no node gave a valid view of the swarm before the deadline.
     pub async fn locate(&self, key: impl AsRef<[u8]>) -> Result<KeyPlacement, Error> {
         let view = self.view().await?;
-        let layout = Layout::look(&self.clone(), &view).await;
+        let layout = Layout::look(self, &view).await;
         let KeyLocation { partition, replicas, leader, .. } =
             KeyLocation::of(key.as_ref(), &view, &layout).ok_or(Error::NotServing)?;
         Ok(KeyPlacement { partition, replicas, leader })

@@ -87,7 +87,7 @@ impl Client {
         };
         let grant = Grant { rights: rights.clone(), note: note.into() };
         let mut changed =
-            self.clone().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
+            self.change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
         changed.ticket.secret = Some(secret);
         changed.ticket.rights = rights;
         Ok(changed)
@@ -98,7 +98,7 @@ impl Client {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn tickets(&self) -> Result<BTreeMap<TicketId, Grant>, Error> {
-        match self.clone().ask_access(None, |_| AccessRequest::Tickets).await {
+        match self.ask_access(None, |_| AccessRequest::Tickets).await {
             Ok(AccessResponse::Tickets(tickets)) => Ok(tickets),
             Ok(_) => Err(unexpected()),
             Err(Error::Unknown) => Err(Error::TimedOut),
@@ -111,7 +111,7 @@ impl Client {
     /// # Errors
     /// Without admin rights, or if the swarm has no such ticket.
     pub async fn revoke(&self, ticket: TicketId) -> Result<AccessChanged, Error> {
-        self.clone().change_access(AccessChange::Revoke(ticket)).await
+        self.change_access(AccessChange::Revoke(ticket)).await
     }
 
     /// Changes the secret of the members. Clients that were given the old one are shut out, this one too: the answer has
@@ -120,7 +120,7 @@ impl Client {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn rotate_secret(&self) -> Result<AccessChanged, Error> {
-        self.clone().change_access(AccessChange::Rotate { expel: None }).await
+        self.change_access(AccessChange::Rotate { expel: None }).await
     }
 
     /// Shuts a member out for good, and [changes the secret](Self::rotate_secret). For its partitions this is a crash:
@@ -129,7 +129,7 @@ impl Client {
     /// # Errors
     /// Without admin rights, if the swarm is open, or if no other member answers.
     pub async fn expel(&self, node: NodeId) -> Result<AccessChanged, Error> {
-        self.clone().change_access(AccessChange::Rotate { expel: Some(node) }).await
+        self.change_access(AccessChange::Rotate { expel: Some(node) }).await
     }
 }
 

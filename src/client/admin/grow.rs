@@ -64,7 +64,7 @@ impl Client {
     /// # Errors
     /// Each says whether the growth has begun.
     pub async fn grow(&self) -> Result<u32, GrowError> {
-        self.clone().internal().grow_from(None).await
+        self.internal().grow_from(None).await
     }
 
     /// The same as [`Client::grow`].

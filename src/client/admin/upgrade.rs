@@ -148,7 +148,7 @@ impl Client {
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
-        Ok(self.clone().look_at_upgrade().await?.1)
+        Ok(self.look_at_upgrade().await?.1)
     }
 
     /// Raises the swarm to the level of this binary, once all nodes run it, and waits until all partitions have it.
@@ -158,7 +158,7 @@ impl Client {
     /// # Errors
     /// Each says whether the finish has begun.
     pub async fn finish_upgrade(&self) -> Result<UpgradeStatus, UpgradeError> {
-        self.clone().raise_level().await
+        self.raise_level().await
     }
 }
 

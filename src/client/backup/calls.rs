@@ -29,7 +29,7 @@ impl Client {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(&self.clone(), file, true, progress).await
+        back_up(self, file, true, progress).await
     }
 
     /// [`Client::backup`] without datasets. Scripts are included.
@@ -41,7 +41,7 @@ impl Client {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(&self.clone(), file, false, progress).await
+        back_up(self, file, false, progress).await
     }
 
     /// [`Client::backup`] for a swarm without a quorum: saves the freshest copy of each partition that can be reached.
@@ -56,7 +56,7 @@ impl Client {
         with_datasets: bool,
         mut progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        let client = self.clone().stale();
+        let client = self.stale();
         let (mut writer, summary, mut names) = fetch_copies(&client, file, &mut progress).await?;
         names.retain(|name| folder_of(name).is_none());
         let BackupSummary { partitions, keys, .. } = summary;

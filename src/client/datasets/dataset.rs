@@ -39,8 +39,7 @@ impl Client {
     /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.
     /// The stream ends after its first error.
     pub fn datasets(&self) -> impl Stream<Item = Result<(Vec<u8>, SealedDataset), Error>> + Send + 'static {
-        self.clone()
-            .list_named(|after| Query::Datasets { after, limit: MAX_LISTED_DATASETS }, page_of_datasets)
+        self.list_named(|after| Query::Datasets { after, limit: MAX_LISTED_DATASETS }, page_of_datasets)
     }
 }
 

@@ -904,5 +904,5 @@ pub fn client_over(rpc: impl Rpc, seed: u64, ahead: Arc<AtomicU64>) -> Client {
     let start = Instant::now();
     let clock =
         move || Timestamp::ZERO + start.elapsed() + Duration::from_millis(ahead.load(Ordering::Relaxed));
-    crate::handle::client_over(rpc, Arc::new(clock), StdRng::seed_from_u64(seed)).clone()
+    crate::handle::client_over(rpc, Arc::new(clock), StdRng::seed_from_u64(seed))
 }

@@ -52,7 +52,7 @@ impl Client {
     /// # Errors
     /// If the component is not a valid program, or cannot be stored. The error says whether it may have been uploaded.
     pub async fn upload(&self, component: Vec<u8>) -> Result<ProgramRef, UploadError> {
-        self.clone().store_program(component).await
+        self.store_program(component).await
     }
 }
 

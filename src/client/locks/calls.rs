@@ -104,7 +104,7 @@ impl Client {
     /// Streams all held locks, partition by partition, in byte order of their names within each. This is not a
     /// snapshot. The stream ends after its first error.
     pub fn locks(&self) -> impl Stream<Item = Result<(Vec<u8>, LockView), Error>> + Send + 'static {
-        self.clone().list_named(
+        self.list_named(
             |after| Query::Locks { after, limit: MAX_LISTED },
             |answer| match answer {
                 QueryResult::Locks { locks, more } => Some((locks, more)),

@@ -23,14 +23,13 @@ impl Client {
     /// # Errors
     /// Without admin rights, or if a partition doesn't answer. The others have ended their delay then.
     pub async fn skip_lock_delay(&self) -> Result<(), Error> {
-        let client = &self.clone();
         let end = move |partition| async move {
-            Call::new(client, Action::WritePartition { partition, operation: Operation::EndLockDelay })
+            Call::new(self, Action::WritePartition { partition, operation: Operation::EndLockDelay })
                 .run()
                 .await
                 .map(drop)
         };
-        let ends = client
+        let ends = self
             .internal()
             .map()
             .await?

@@ -72,7 +72,7 @@ impl Election {
     /// survives a failover, and ends with an error after an outage longer than the client's deadline. Waiting for its
     /// next item is cancel safe.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        self.client.clone().internal().watch_lock(self.terms.name.clone()).map_ok(leader)
+        self.client.internal().watch_lock(self.terms.name.clone()).map_ok(leader)
     }
 }
 

@@ -42,7 +42,7 @@ impl Client {
     /// Writes for the holder of the lock `name` that has this token. That may be another process, such as the
     /// `roundtable lock` that has started this one.
     pub fn holding<N>(&self, name: impl IntoBytes<N>, token: FencingToken) -> Held {
-        let client = self.clone().with(|options| options.consistency = Consistency::Linearizable);
+        let client = self.with(|options| options.consistency = Consistency::Linearizable);
         Held { client, grant: Arc::new(LockGrant { name: bytes_of(name), token }) }
     }
 }

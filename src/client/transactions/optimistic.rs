@@ -126,7 +126,7 @@ impl Client {
                 }
             }
         };
-        let (result, outcome) = Engine::new(&self.clone()).run(compute).await?;
+        let (result, outcome) = Engine::new(self).run(compute).await?;
         let value = result?;
         outcome?;
         Ok(value)

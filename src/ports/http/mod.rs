@@ -134,7 +134,7 @@ impl Listener {
 
     /// Answers from now on. Raises this process's soft limit of open files to the hard limit.
     pub fn serve(self, client: &Client) -> Server {
-        let server = self.serve_health(&client.clone());
+        let server = self.serve_health(client);
         server.open();
         server
     }

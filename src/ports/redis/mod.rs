@@ -139,7 +139,7 @@ impl Listener {
 
     /// Answers clients from now on. Raises this process's soft limit of open files to the hard limit.
     pub fn serve(self, client: &Client) -> Server {
-        self.start(&client.clone())
+        self.start(client)
     }
 
     fn start(self, client: &Client) -> Server {

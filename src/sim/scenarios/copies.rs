@@ -301,7 +301,6 @@ impl Simulation {
             dials: Arc::new(Mutex::new(dials)),
         };
         roundtable_client::internal::client_over(links, rpc.clock(0), StdRng::from_rng(&mut self.world.rng))
-            .clone()
     }
 
     /// Starts a client within each member and one without a node, and lets them get to know their swarm.

@@ -60,7 +60,7 @@ async fn hold(first: NodeId, rpc: SimulatedRpc, mut rng: StdRng, closing: Cancel
     let [holder, silent] = [(); 2].map(|()| {
         let links = DialledLinks { rpc: rpc.clone(), dialled: Arc::new(Mutex::new([first].into())) };
         let client =
-            roundtable_client::internal::client_over(links, rpc.clock(0), StdRng::from_rng(&mut rng)).clone();
+            roundtable_client::internal::client_over(links, rpc.clock(0), StdRng::from_rng(&mut rng));
         client.internal().keep_view_current();
         client
     });

@@ -82,7 +82,7 @@ fn take_turns(seed: u64, round_trips_ms: &[u64]) -> Vec<usize> {
         let rpc = simulation.library.rpc();
         let (clock, rng) = (rpc.clock(0), StdRng::from_rng(&mut simulation.world.rng));
         let links = DistantLinks { rpc, delay: Duration::from_millis(round_trip / 2) };
-        list(roundtable_client::internal::client_over(links, clock, rng).clone())
+        list(roundtable_client::internal::client_over(links, clock, rng))
     }));
     let (held, listings) = simulation.run_task(boxed(async { Ok(join(writers, readers).await) })).unwrap();
 

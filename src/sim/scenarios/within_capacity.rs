@@ -160,7 +160,7 @@ impl Simulation {
             link.rpc.clock(0),
             StdRng::from_rng(&mut self.world.rng),
         );
-        let client = client.clone().with_deadline(DEADLINE);
+        let client = client.with_deadline(DEADLINE);
         let needs_ms =
             paths.map(|it| 2000 * BYTES as u64 / it.bytes_per_second + 15 * (it.round_trip_ms + 10));
         let limit = Duration::from_millis(needs_ms[0].max(needs_ms[1]));

@@ -40,8 +40,7 @@ pub(crate) async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: Cancellatio
             SlowLink(rpc.beside(None)),
             rpc.clock(0),
             StdRng::from_rng(&mut rng),
-        )
-        .clone();
+        );
         Claimant { slow, client: rpc.client(&mut rng).0, counter }.run(
             process,
             StdRng::from_rng(&mut rng),

@@ -61,8 +61,7 @@ impl Contenders {
                 link.clone(),
                 rpc.clock(0),
                 StdRng::from_rng(&mut rng),
-            )
-            .clone();
+            );
             let (rng, lane) = (StdRng::from_rng(&mut rng), process % LOCKS);
             Contender { all: self.clone(), client, link, rng, process, lane }.run(closing.clone())
         };

@@ -192,7 +192,6 @@ impl Board {
         // Its plain scans would be stale.
         let client =
             roundtable_client::internal::client_over(link, self.rpc.clock(0), StdRng::from_rng(&mut rng))
-                .clone()
                 .stale();
         let mut listings = 0;
         while self.pause(&mut rng, MAX_PAUSE_MS / 6).await {

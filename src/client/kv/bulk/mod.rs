@@ -93,7 +93,7 @@ impl Client {
     /// An empty prefix is refused, because it would delete all keys. The first failure stops the call, and the error says
     /// how many keys are deleted. To go on, call it again. A call that is cancelled leaves any part of the keys deleted.
     pub async fn delete_prefix<P>(&self, prefix: impl IntoBytes<P>) -> Result<u64, BulkError> {
-        self.clone().internal().delete_prefix_telling(bytes_of(prefix), &|_| {}).await
+        self.internal().delete_prefix_telling(bytes_of(prefix), &|_| {}).await
     }
 }
 

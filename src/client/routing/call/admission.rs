@@ -111,7 +111,7 @@ impl<'a> Call<'a> {
     /// Moves a write that has no number yet to a task, and waits for its result.
     pub(super) fn finish_in_task(&mut self) -> Boxed<'static, Result<CallOutcome, Error>> {
         debug_assert!(self.in_flight.is_none() && !self.retries.maybe_applied);
-        let client: Client = Client { shared: Arc::clone(self.client), options: self.options.clone() };
+        let client = Client { shared: Arc::clone(self.client), options: self.options.clone() };
         // This call is over, so any action can take the place of the one that moves.
         let action = replace(&mut self.action, Action::read(Query::HomeClock));
         let Self { began, pinned_to, retries: Retries { deadline, attempt_timeout, .. }, .. } = *self;

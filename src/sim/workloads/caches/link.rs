@@ -53,7 +53,7 @@ impl ReaderLink {
     pub(super) fn client(&self, bytes: usize) -> Client {
         let mut rng = StdRng::from_rng(&mut *lock(&self.rng));
         let clock = self.rpc.clock(rng.random_range(-MAX_GAIN_PPM..=MAX_GAIN_PPM));
-        roundtable_client::internal::client_over(self.clone(), clock, rng).clone().cached(bytes)
+        roundtable_client::internal::client_over(self.clone(), clock, rng).cached(bytes)
     }
 
     async fn delay(&self, chance: f64) {

@@ -129,8 +129,7 @@ impl Pool {
         let (leaves, killed) = (CancellationToken::new(), CancellationToken::new());
         let rpc = Watched { rpc: self.rpc.clone(), sent: Arc::clone(&self.sent), killed: killed.clone() };
         let client =
-            roundtable_client::internal::client_over(rpc, self.rpc.clock(0), StdRng::from_rng(&mut self.rng))
-                .clone();
+            roundtable_client::internal::client_over(rpc, self.rpc.clock(0), StdRng::from_rng(&mut self.rng));
         let member = self.ledger.member_failing_at(&client, fails).count(self.shards).lease(DEFAULT_LEASE);
         let task = tokio::spawn(member.until(leaves.clone().cancelled_owned()).into_future());
         Member { leaves, killed, task }
