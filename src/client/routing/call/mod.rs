@@ -34,7 +34,7 @@ use super::renewal_outbox::RenewalOutbox;
 use super::retries::Retries;
 use super::router::{NextNode, Tried};
 use super::session::InFlight;
-use crate::handle::{CallOptions, Client, ClientState, Error, InternalClient};
+use crate::handle::{CallOptions, Client, ClientState, Error};
 pub use action::unexpected;
 pub(crate) use action::{Action, CallOutcome};
 use action::{Bulk, Target};
@@ -397,7 +397,7 @@ impl UnansweredWrite {
 /// For the simulator, which scripts the steps of transactions and backups.
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
-impl InternalClient<'_> {
+impl crate::handle::InternalClient<'_> {
     /// Writes to the given partition, as the lease holder with the number `holder`.
     pub async fn write_at(
         self,
