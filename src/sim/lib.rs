@@ -1,14 +1,14 @@
 //! A deterministic simulator that tests the whole protocol. It runs nodes and clients in simulated time, injects
 //! faults, and checks the swarm's guarantees after every step.
 //!
-//! Start reading at [`simulate`], which runs one seed. The list below describes the modules.
+//! Start reading at `simulate`, which runs one seed. The list below describes the modules.
 //!
 //! **Problem.** A swarm's guarantees must hold whatever crashes, pauses, joins, leaves or is cut off, in whatever
 //! order. Real processes show only the orders that a machine happens to produce, and never the same one twice.
 //!
 //! **Method.** As in `FoundationDB` and `TigerBeetle`, the protocol code takes time and randomness as arguments, so
 //! many nodes run on one thread, with clocks and a network that a seeded random number generator controls. One seed
-//! is one run, bit for bit: [`simulate`] with the same seed gives the same [`Report::digest`].
+//! is one run, bit for bit: `simulate` with the same seed gives the same `Report::digest`.
 //!
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
 //! machines, forwarding of requests, creating a swarm, joining, leaving, restarts, and the spreading of the access list
