@@ -73,7 +73,7 @@ pub struct Member {
     /// The version of the member's addresses, weight and flags. It increases when the member changes any of them, or
     /// refutes a report of its death.
     pub incarnation: u64,
-    /// The multiaddresses at which other nodes can reach the member: at most [`MAX_ADDRESSES`], each of at most
+    /// The multiaddresses at which other nodes can reach the member: at most `MAX_ADDRESSES`, each of at most
     /// [`MAX_ADDRESS_BYTES`].
     pub addresses: Vec<String>,
     /// The member's share of the data, relative to the other members. A member of weight 0 holds no data.
@@ -91,7 +91,7 @@ pub struct Member {
 pub struct Me {
     /// This node's id.
     pub node: NodeId,
-    /// The multiaddresses at which other nodes can reach this node. Addresses beyond the first [`MAX_ADDRESSES`], or
+    /// The multiaddresses at which other nodes can reach this node. Addresses beyond the first `MAX_ADDRESSES`, or
     /// longer than [`MAX_ADDRESS_BYTES`], are dropped.
     pub addresses: Vec<String>,
     /// This node's share of the data, relative to the other members.

@@ -4,7 +4,7 @@
 //! disk has stalled: the node again handles inputs that need no disk, and otherwise behaves as with a full disk.
 //!
 //! A disk that hangs under a light load accepts writes into its queue for a long time. So it has also stalled when it
-//! has finished nothing for [`HANG_TIMEOUT`]. The node doesn't test an idle disk, so that the disk can sleep and
+//! has finished nothing for `HANG_TIMEOUT`. The node doesn't test an idle disk, so that the disk can sleep and
 //! doesn't wear. The first write detects a hang.
 
 use std::time::Duration;

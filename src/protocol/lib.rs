@@ -3,7 +3,7 @@
 //! disk and events come out.
 //!
 //! Start reading at [`Protocol`]. It knows the linked peers and the node's stage: searching for a swarm
-//! ([`SwarmSearch`], in `same_name`), serving in one ([`JoinedMember`], in `swarm`), or gone. The runtime of
+//! (`SwarmSearch`, in `same_name`), serving in one ([`JoinedMember`], in `swarm`), or gone. The runtime of
 //! `roundtable-node` and the simulator drive it in the same way: they call an input method, then
 //! [`Protocol::poll_output`] until it returns `None`, and [`Protocol::handle_deadline`] at [`Protocol::next_deadline`].
 //!

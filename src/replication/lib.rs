@@ -274,7 +274,7 @@ pub enum ChangeError {
     /// Too few voters are linked, now or after the change.
     #[error("no quorum")]
     NoQuorum,
-    /// Nothing to change, or more replicas than [`MAX_REPLICAS`].
+    /// Nothing to change, or more replicas than `MAX_REPLICAS`.
     #[error("nothing to change, or too many replicas")]
     Size,
 }

@@ -5,7 +5,7 @@
 //!
 //! - `membership` knows who the other members are and where they run, chooses the links to keep, and records how well
 //!   each link works.
-//! - `placement` builds the ring and moves replicas, in the steps that [`reconcile`] chooses. It also doubles the
+//! - `placement` builds the ring and moves replicas, in the steps that `reconcile` chooses. It also doubles the
 //!   partitions, follows the operators' policy, and decides whether this node holds any data.
 //! - `routing` serves requests or forwards them to a node that can, admits clients' writes to the logs, and completes
 //!   transactions over several partitions.

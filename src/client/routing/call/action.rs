@@ -84,7 +84,7 @@ impl Action {
 }
 
 /// The role of a call within a bulk transfer, such as a listing or a restore: see
-/// [`Client::for_bulk`](crate::Client::for_bulk).
+/// [`Client::for_bulk`](crate::handle::InternalClient::for_bulk).
 ///
 /// A `Batch` or `Restore` write always waits in the client's queue for its node, and its time in the queue doesn't
 /// count towards its deadline.
