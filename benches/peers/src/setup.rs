@@ -204,6 +204,9 @@ impl Setup {
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = load.split_whitespace().next().unwrap_or("?").to_owned();
+        let processors = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let model = processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
+        let processor = model.map_or("an unknown processor", |(_, name)| name);
         let mut versions = Vec::new();
         for program in [&self.roundtable, &self.redis_server, &self.etcd, &self.nats_server] {
             let output = Command::new(program).arg("--version").output();
@@ -217,7 +220,7 @@ impl Setup {
             versions.push(zookeeper::version(java)?);
         }
         Ok(format!(
-            "{cores} cores shared by all servers and the load generator, Linux {}, load before {load}; {}. \
+            "{cores} cores of {processor}, shared by all servers and the load generator, Linux {}, load before {load}; {}. \
              Medians of {} rounds{}; each round starts every peer afresh, one after the other.",
             kernel.trim(),
             versions.join(", "),
