@@ -64,6 +64,12 @@ impl NodeId {
         let text = self.to_string();
         text[text.len() - 6..].to_owned()
     }
+
+    /// The node for people: its name, which may be empty, and the end of its id, as in `kitchen..9fK2aQ`.
+    #[doc(hidden)]
+    pub fn with_name(&self, name: &str) -> String {
+        format!("{name}..{}", self.short())
+    }
 }
 
 impl fmt::Display for NodeId {

@@ -14,7 +14,7 @@ use roundtable_wire::{MemberView, MemoryStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
 pub fn name(node: NodeId) -> String {
-    format!("{}..{}", super::names::of(node).unwrap_or_default(), node.short())
+    node.with_name(&super::names::of(node).unwrap_or_default())
 }
 
 /// A short address: `192.168.1.7:7400` instead of `/ip4/192.168.1.7/tcp/7400`.

@@ -82,7 +82,7 @@ impl HookRuns for Events<'_> {
 
 fn lines(event: &MemberEvent) -> String {
     let line = |member: &MemberInfo| {
-        let name = format!("{}..{}", member.name().unwrap_or_default(), member.node.short());
+        let name = member.node.with_name(member.name().unwrap_or_default());
         let address = member.addresses.first().map_or_default(|it| visible(plain_address(it).as_bytes()));
         format!("{}\t{name}\t{}\t{address}\t{}", event.name(), member.presence.name(), member.labels)
     };
