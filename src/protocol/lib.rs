@@ -53,7 +53,7 @@ use roundtable_wire::{
     Hello, JobMetrics, Labels, Lineage, ListMembers, Member as _, Message, NodeRequest, PartitionStatus,
     Refusal, Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
-use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
+use same_name::{NO_MEMBERS, SameName, SearchDecision, SwarmReport, SwarmSearch};
 use spreading::{AccessState, Deliveries, Lockout};
 use swarm::{LastCopies, LeaveProgress};
 
@@ -625,14 +625,13 @@ impl Protocol {
             }
             // Before a hello, this message says that the peer is cut off from its swarm. That concerns only a new node.
             Message::OtherSwarm { size, .. } if hello.is_none() => {
-                if let (SwarmSize::CutOff, Stage::Searching(search)) = (SwarmSize::of(size), &mut self.stage)
-                {
+                if let (NO_MEMBERS, Stage::Searching(search)) = (size, &mut self.stage) {
                     search.note_cut_off(from);
                 }
                 return;
             }
             Message::OtherSwarm { swarm, size, host } => {
-                return self.hear_of_swarm(SwarmReport { from, swarm, size: SwarmSize::of(size), host }, now);
+                return self.hear_of_swarm(SwarmReport { from, swarm, size, host }, now);
             }
             message => message,
         };

@@ -586,11 +586,13 @@ pub enum Message {
     },
     /// Another swarm holds data. Its members say so to linked nodes of other swarms, which tell their own members.
     OtherSwarm {
-        /// The swarm that holds data.
+        /// The swarm that holds data. If this is the receiver's own swarm, the message is a *claim*: the other swarm has a
+        /// quorum and prevails, so the receiver should refuse writes. Version 0.2.0 ignores claims.
         swarm: SwarmId,
-        /// The number of that swarm's members with data, including absent ones. 0: the sender is cut off from its swarm.
+        /// The number of the other swarm's members with data, including absent ones. 0: that swarm doesn't compete, for
+        /// example because the sender is cut off from it. In a claim, 0 withdraws the sender's last claim.
         size: u32,
-        /// Where one of that swarm's members runs.
+        /// Where one of the other swarm's members runs.
         host: Option<std::net::IpAddr>,
     },
     /// What operators have decided about placement, if anything. It precedes each [`Message::Metadata`].

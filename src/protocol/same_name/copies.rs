@@ -2,11 +2,11 @@
 //!
 //! A node without a quorum cannot tell whether its swarm is lost, or only has an outage while an operator rehearses a
 //! restore. So the node never moves to the copy: it stays, and tells the operator. But its swarm may be lost
-//! permanently, so the node reports no members to the copy, and lets new nodes look for a swarm with a quorum first.
+//! permanently, so the node lets new nodes look for a swarm with a quorum first.
 
 use std::net::IpAddr;
 
-use super::{Seeds, SwarmReport, SwarmSize};
+use super::{NO_MEMBERS, Seeds, SwarmReport};
 use crate::{HeldData, Output, Protocol, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
@@ -26,8 +26,6 @@ pub(super) enum Relation {
     Unrelated,
     Copy {
         host: Option<IpAddr>,
-        /// The number of members of the restored copy of this node's swarm, as that copy last reported it.
-        size: SwarmSize,
         /// Whether this node was cut off from its own swarm when it last warned the operator about this restored copy
         /// of the swarm.
         was_cut_off: bool,
@@ -61,11 +59,7 @@ impl Protocol {
             Relation::Unknown(report) => report,
             Relation::Unrelated => None,
         };
-        *relation = if is_copy {
-            Relation::Copy { host, size: SwarmSize::Unreported, was_cut_off: false }
-        } else {
-            Relation::Unrelated
-        };
+        *relation = if is_copy { Relation::Copy { host, was_cut_off: false } } else { Relation::Unrelated };
         if let Some(report) = waiting {
             self.hear_of_swarm(report, now);
         }
@@ -73,12 +67,12 @@ impl Protocol {
     }
 
     /// Warns the operator about the swarm `theirs`, if it is a restored copy of this node's swarm.
-    fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
-        let Some(&Relation::Copy { host, size, was_cut_off }) = self.same_name.relations.get(&theirs) else {
+    pub(super) fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
+        let Some(&Relation::Copy { host, was_cut_off }) = self.same_name.relations.get(&theirs) else {
             return;
         };
         let is_cut_off = self.is_cut_off(now);
-        self.same_name.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
+        self.same_name.relations.insert(theirs, Relation::Copy { host, was_cut_off: is_cut_off });
         self.same_name.rivals.forget(ConflictKind::Swarm(theirs));
         if is_cut_off && !was_cut_off {
             warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
@@ -89,8 +83,13 @@ impl Protocol {
             self.config.seeds = Seeds::given([theirs].into(), false, now);
             return self.search(HeldData::Nothing, now);
         }
-        let prevails = self.is_outranked_by(theirs, size, now);
+        let prevails = self.is_outranked_by(theirs, now);
         self.note_rival(SwarmConflict { kind: ConflictKind::COPY, host, prevails }, None, now);
+    }
+
+    /// Whether a linked swarm has said that it is a copy of this one.
+    pub(super) fn is_copy(&self, theirs: SwarmId) -> bool {
+        matches!(self.same_name.relations.get(&theirs), Some(Relation::Copy { .. }))
     }
 
     /// Whether a linked swarm is a copy of this one, or has not said yet.
@@ -103,8 +102,7 @@ impl Protocol {
     pub(crate) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         if !swarm.members().knows(to) && self.is_cut_off(now) {
-            let message =
-                Message::OtherSwarm { swarm: swarm.id(), size: SwarmSize::CutOff.count(), host: None };
+            let message = Message::OtherSwarm { swarm: swarm.id(), size: NO_MEMBERS, host: None };
             self.outputs.push_back(Output::Send { to, message });
         }
     }

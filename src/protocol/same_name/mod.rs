@@ -6,15 +6,15 @@
 //!
 //! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all
 //! other members have left permanently. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the
-//! node is not ready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks:
-//! see `rivals`.
+//! node is not ready, and the operator decides. If that rival is a swarm with a quorum, or a twin, the node also refuses
+//! writes and locks.
 //!
 //! | a node meets | who prevails | members | clients | rules |
 //! |---|---|---|---|---|
 //! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that responds and that its ticket allows | `search`, `seeds` |
 //! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or into a swarm that its `seeds` rule out | follow the members | `dissolving`, `dissolve` of the crate `roundtable-node` |
-//! | a second swarm, and both have data | the swarm with more members with data, then the older swarm | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `second_swarms` |
-//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also those without data | stay while a member of the original responds. A client that has dialled them all in vain follows the copy | `copies` |
+//! | a second swarm, and both have data | the swarm with more members with data, then the older swarm. A swarm that is cut off reports no members | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `ranking`, `second_swarms` |
+//! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm, but the copy if both have equally many members | stay, also those without data | stay while a member of the original responds. A client that has dialled them all in vain follows the copy | `copies` |
 //! | a swarm with a newer secret, which refuses the node | that swarm, unless the node's own swarm is not cut off and doesn't know the node that refuses | stay. A node without a swarm creates none | stay | `rivals` |
 //! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process; never a process that has given way before | the other process saves that it has given way, and links with no member | stay | `twins` of the crate `roundtable-node` |
 //!
@@ -26,6 +26,7 @@
 
 mod copies;
 mod dissolving;
+mod ranking;
 mod rivals;
 mod search;
 mod second_swarms;
@@ -34,9 +35,10 @@ mod seeds;
 use std::collections::BTreeSet;
 
 pub use dissolving::SealPurpose;
+pub(super) use ranking::NO_MEMBERS;
 pub use search::Creation;
 pub(super) use search::{SearchDecision, SwarmSearch};
-pub(super) use second_swarms::{SwarmReport, SwarmSize};
+pub(super) use second_swarms::SwarmReport;
 pub use seeds::Seeds;
 
 use super::Protocol;
@@ -46,6 +48,7 @@ use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::SwarmConflict;
+use second_swarms::SecondSwarms;
 
 /// The most dissolved swarms that a node remembers, and the most second swarms that it remembers having reported.
 const MAX_SWARMS: usize = 64;
@@ -70,6 +73,7 @@ pub(super) struct SameName {
     /// For each other swarm in which this node has a linked node, whether that swarm is a restored copy of this node's
     /// swarm.
     relations: VecMap<SwarmId, Relation>,
+    second_swarms: SecondSwarms,
     rivals: KnownConflicts,
     /// The twin, a second process with this node's id, to which this node has given way. While this is set, the node
     /// refuses writes and locks.
@@ -85,6 +89,7 @@ impl SameName {
             dissolved: VecMap::new(),
             reported_apart: BTreeSet::new(),
             relations: VecMap::new(),
+            second_swarms: SecondSwarms::default(),
             rivals: KnownConflicts::default(),
             given_way_to: None,
         }
@@ -107,6 +112,7 @@ impl SameName {
     /// Forgets what was true only of the node's swarm, because the node has given that swarm up.
     pub(super) fn forget_own_swarm(&mut self, now: Timestamp) {
         self.relations.clear();
+        self.second_swarms = SecondSwarms::default();
         self.sealed_since = None;
         self.next_attempt = now;
     }
@@ -118,6 +124,7 @@ impl Protocol {
         self.ask_for_descents();
         self.look_for_copies(now);
         self.tell_second_swarms(now);
+        self.weigh_claims(now);
         self.look_for_seals(now);
     }
 }

@@ -7,8 +7,8 @@
 //!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
 //!
-//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, the refusal lasts as long as
-//! the evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates
+//! **A node that yields to a rival refuses writes and locks.** For a second swarm, the refusal lasts as long as that
+//! swarm's claims (`second_swarms`). A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates
 //! it.
 
 use std::cmp::Reverse;
@@ -21,7 +21,7 @@ use roundtable_wire::conflicts::{refusal, warning};
 use roundtable_wire::{ConflictKind, MAX_RIVALS, Member as _, Request, SwarmConflict};
 
 /// How long a conflicting swarm or twin is remembered after a report of it. Reports repeat with each hello.
-const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
+pub(super) const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
 /// How long a refused connection counts: longer than the longest backoff between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
 
@@ -37,9 +37,6 @@ struct Evidence {
     /// connection. A later link with that node shows that there is no conflict.
     peer: Option<NodeId>,
     until: Timestamp,
-    /// Whether the conflict with a rival (such as a second swarm with the same name) proves that clients should not use
-    /// this node's swarm. If so, this node refuses writes and locks.
-    is_decisive: bool,
 }
 
 impl KnownConflicts {
@@ -55,17 +52,9 @@ impl KnownConflicts {
         self.0.push(Evidence {
             rival,
             peer,
-            is_decisive: false,
             until: now + if peer.is_some() { REFUSED_TTL } else { SEEN_TTL },
         });
         is_news
-    }
-
-    /// Marks the latest evidence as proof that clients should not use this node's swarm.
-    pub(super) fn mark_decisive(&mut self) {
-        if let Some(latest) = self.0.last_mut() {
-            latest.is_decisive = true;
-        }
     }
 
     pub(super) fn link_up(&mut self, node: NodeId) {
@@ -95,19 +84,23 @@ impl KnownConflicts {
 impl Protocol {
     pub(crate) fn rivals(&self, now: Timestamp) -> Vec<SwarmConflict> {
         let mut rivals = self.same_name.rivals.current(now, |rival, peer| self.judged(rival, peer, now));
-        if let Some(twin) = self.same_name.given_way_to {
-            rivals.retain(|rival| rival.kind != twin.kind);
-            rivals.insert(0, twin);
+        if let Some(winner) = self.yields_to(now) {
+            rivals.retain(|rival| rival.kind != winner.kind);
+            rivals.insert(0, winner);
             rivals.truncate(MAX_RIVALS);
         }
         rivals
     }
 
-    /// The reason for refusing a write because this node has given way to a twin or another swarm. `None`: the request
-    /// may be served.
+    /// The twin or the other swarm because of which this node refuses writes and locks.
+    fn yields_to(&self, now: Timestamp) -> Option<SwarmConflict> {
+        self.same_name.given_way_to.or_else(|| self.same_name.second_swarms.yields_to(now))
+    }
+
+    /// The reason for refusing a write because this node yields to a twin or another swarm. `None`: the request may be
+    /// served.
     pub(crate) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
-        let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
-        let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
+        let rival = self.yields_to(now)?;
         let Request::Write { swarm, operation, .. } = request else { return None };
         // A client of the other swarm must hear that this is not its swarm, and so try another node.
         let is_ours = self.swarm_id().is_some_and(|ours| ours.depth_in(*swarm).is_some());
@@ -169,7 +162,7 @@ impl Protocol {
     /// Describes a node for people: its name if that is known, and the end of its id.
     fn name_of(&self, node: NodeId) -> String {
         let name = self.names().into_iter().find(|(named, _)| *named == node);
-        format!("{}..{}", name.map_or_default(|(_, name)| String::from(name)), node.short())
+        node.with_name(&name.map_or_default(|(_, name)| String::from(name)))
     }
 
     fn report(&mut self, rival: SwarmConflict, now: Timestamp) {

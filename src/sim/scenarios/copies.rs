@@ -47,7 +47,7 @@ const LONGEST_DIAL_MS: u64 = 2_000;
 const IN_REACH: Duration = Duration::from_secs(3);
 /// A client without a node loses all links this often, as after a pause.
 const LINKS_LAST: Duration = Duration::from_secs(15);
-/// A copy that is no larger than its original refuses writes until it hasn't heard of that for three hellos.
+/// A copy that is smaller than its original refuses writes until it hasn't heard from the original for three hellos.
 const ORIGINAL_FORGOTTEN: Duration = HELLO_INTERVAL.saturating_mul(4);
 
 const MEMBERS_STAY: &str = "members stay with their swarm";

@@ -34,6 +34,7 @@ use roundtable_client::health::verdict::Health;
 use roundtable_client::layout::Layout;
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::codec::encoded_bytes;
+use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
@@ -185,6 +186,9 @@ impl Trace {
     }
 }
 
+/// Gets the sender, the receiver and the message.
+type Rewrite = Box<dyn Fn(NodeId, NodeId, Message) -> Option<Message> + Send + Sync>;
+
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) rng: StdRng,
@@ -212,6 +216,8 @@ pub(crate) struct World {
     pub(crate) reboots: BTreeMap<u8, u32>,
     /// For each swarm that counts as restored, the swarm whose backup that was.
     pub(crate) originals: BTreeMap<SwarmId, SwarmId>,
+    /// Changes or drops each message. A test uses it to imitate another version.
+    pub(crate) rewrite: Option<Hidden<Rewrite>>,
     /// The secret of new machines; `None`: their swarm is open.
     pub(crate) secret: Option<Secret>,
     /// The responses to an operator's requests.
@@ -252,6 +258,7 @@ impl World {
             physical: 1,
             reboots: BTreeMap::new(),
             originals: BTreeMap::new(),
+            rewrite: None,
             secret: None,
             responses: BTreeMap::new(),
             expelled: BTreeSet::new(),
@@ -944,6 +951,11 @@ impl World {
     }
 
     fn send_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        let message = match &self.rewrite {
+            Some(Hidden(rewrite)) => rewrite(from, to, message),
+            None => Some(message),
+        };
+        let Some(message) = message else { return };
         match message {
             Message::Ping { .. } => drop(self.pinged.insert((from, to), self.now)),
             Message::Hello(_) if self.pinged.get(&(from, to)) == Some(&self.now) => {

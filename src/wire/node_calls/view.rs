@@ -93,9 +93,20 @@ impl SwarmView {
         if missing.len() < alive.len().max(1) {
             return false;
         }
-        let alive: BTreeSet<NodeId> = alive.iter().map(|member| member.node).collect();
-        let led = self.leaders.iter().flatten().filter(|leader| alive.contains(leader)).count();
-        4 * led <= 3 * self.leaders.len()
+        4 * self.led_partitions() <= 3 * self.leaders.len()
+    }
+
+    /// Whether the node knows that its swarm serves: it is not cut off, and most partitions have a leader.
+    #[doc(hidden)]
+    pub fn has_quorum(&self) -> bool {
+        2 * self.led_partitions() > self.leaders.len() && !self.is_cut_off(|_| false)
+    }
+
+    /// The number of partitions whose leader is alive.
+    fn led_partitions(&self) -> usize {
+        let alive = self.holders().filter(|member| member.state == MemberState::Alive);
+        let alive: BTreeSet<NodeId> = alive.map(|member| member.node).collect();
+        self.leaders.iter().flatten().filter(|leader| alive.contains(leader)).count()
     }
 
     /// The members that hold data, and are alive or suspect.

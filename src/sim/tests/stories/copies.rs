@@ -9,7 +9,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 impl Scenario {
     /// Three nodes with keys, and a member without data. All have a directory.
-    fn original(&mut self) -> Vec<NodeId> {
+    pub(super) fn original(&mut self) -> Vec<NodeId> {
         let mut nodes = self.on_disks(3);
         self.write_keys(&nodes, "old");
         let (node, mut machine) = self.world.new_machine(None, true);
@@ -19,23 +19,29 @@ impl Scenario {
         nodes
     }
 
-    fn copy_of(&mut self, original: &[NodeId], size: usize) -> Vec<NodeId> {
-        let copy: Vec<NodeId> = (0..size).map(|_| self.start_durable()).collect();
-        self.cut(&copy, original);
+    /// A second swarm with keys, which is cut off from these nodes.
+    pub(super) fn apart_from(&mut self, others: &[NodeId], size: usize) -> Vec<NodeId> {
+        let nodes: Vec<NodeId> = (0..size).map(|_| self.start_durable()).collect();
+        self.cut(&nodes, others);
         self.run(8 * SECOND);
-        assert_ne!(self.swarm_of(copy[0]), self.swarm_of(original[0]));
-        self.write_keys(&copy, "copied");
+        assert_ne!(self.swarm_of(nodes[0]), self.swarm_of(others[0]));
+        self.write_keys(&nodes, "copied");
+        nodes
+    }
+
+    fn copy_of(&mut self, original: &[NodeId], size: usize) -> Vec<NodeId> {
+        let copy = self.apart_from(original, size);
         self.world.originals.insert(self.swarm_of(copy[0]), self.swarm_of(original[0]));
         self.world.heal();
         copy
     }
 
-    fn rivals(&self, node: NodeId) -> Vec<SwarmConflict> {
+    pub(super) fn rivals(&self, node: NodeId) -> Vec<SwarmConflict> {
         self.protocol(node).diagnose(self.world.machines[&node].clock.show(self.now())).rivals
     }
 
     /// Crashes, restarts or cuts off any of these nodes, or heals the network.
-    fn disturb(&mut self, nodes: &[NodeId]) {
+    pub(super) fn disturb(&mut self, nodes: &[NodeId]) {
         let (chosen, others): (Vec<NodeId>, Vec<NodeId>) =
             nodes.iter().partition(|_| self.world.rng.random());
         match self.index(4) {

@@ -16,6 +16,7 @@ mod peers;
 mod policy;
 mod recovery;
 mod redeployment;
+mod second_swarms;
 mod stale_reads;
 mod starts;
 mod upgrades;
