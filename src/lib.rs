@@ -38,7 +38,8 @@
 //!
 //! [`Node`] is a member of a swarm, and [`NodeBuilder`] sets its port, secret, data directory and limits. [`Client`] does
 //! all the rest. Every node has one, and `Client::connect` uses a swarm without joining it. [`TestSwarm`] gives a test a
-//! swarm of its own, in which it can crash, pause and cut off nodes.
+//! swarm of its own, in which it can crash, pause and cut off nodes. [`roundtable sandbox`](docs::sandbox) gives one to an
+//! unchanged program.
 //!
 //! The other names are listed by task. Each is also at the root, so `roundtable::Lock` is `roundtable::locks::Lock`.
 //!

@@ -28,6 +28,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<access::login::Login>("login"),
             command::<access::Ticket>("ticket"),
             guide::<chat::Chat>("chat"),
+            command::<nodes::sandbox::InSandbox>("sandbox"),
         ],
     ),
     (
@@ -37,7 +38,6 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<keys::get::Get>("get"),
             command::<keys::del::Del>("del"),
             command::<keys::incr::Incr>("incr"),
-            command::<keys::expire::Expire>("expire"),
             command::<keys::scan::Scan>("scan"),
             command::<keys::txn::Txn>("txn"),
             command::<keys::watch::Watch>("watch"),
@@ -86,6 +86,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
 /// Commands for which the overview has no line left. It only names them.
 const UNLISTED: &[Entry] = &[
     command::<locks::shards::Shards>("shards"),
+    command::<keys::expire::Expire>("expire"),
     command::<keys::ttl::Ttl>("ttl"),
     command::<access::Revoke>("revoke"),
     command::<access::Expel>("expel"),
@@ -115,6 +116,7 @@ const ADVISING: &[&str] = &[
 /// Commands that run a node or a port, or move much data. All others mostly wait.
 const BUSY: &[&str] = &[
     "demo",
+    "sandbox",
     "up",
     "serve",
     "dashboard",
@@ -309,12 +311,10 @@ fn hint(error: &clap::Error, args: &[OsString], root: &clap::Command) -> Option<
             };
             Some((name, hint))
         }
-        name @ ("lock" | "elect") => {
-            let word = word.escape_debug();
-            Some((
-                name,
-                format!("the command to run comes after `--`: `roundtable {name} NAME -- {word} ...`"),
-            ))
+        name @ ("lock" | "elect" | "sandbox") => {
+            let (key, word) = (if name == "sandbox" { "" } else { " NAME" }, word.escape_debug());
+            let hint = format!("the command to run comes after `--`: `roundtable {name}{key} -- {word} ...`");
+            Some((name, hint))
         }
         _ => None,
     }
@@ -441,6 +441,7 @@ mod tests {
             ("up 4-violin-harbor", "`roundtable up --join CODE`"),
             ("--swarm lock up --lan rt1secret", "`roundtable up --join CODE`"),
             ("service install 4-violin-harbor", "`roundtable service install --join CODE`"),
+            ("sandbox cargo test", "`roundtable sandbox -- cargo ...`"),
             ("lock x echo hi", "`roundtable lock NAME -- echo ...`"),
             ("elect x --wait 1s ls -l", "`roundtable elect NAME -- ls ...`"),
             ("up --join db1 db2", "`roundtable up --join CODE --join ADDRESS`"),
@@ -559,6 +560,7 @@ mod tests {
             let words = [
                 ("{command}", "up"),
                 ("{words}", "up"),
+                ("{name}{key}", "lock NAME"),
                 ("{name}", "lock"),
                 ("{end}", "stop"),
                 ("help COMMAND", "help up"),
@@ -598,7 +600,7 @@ mod tests {
                     let unredirected = line.split(" > ").flat_map(|it| it.split(" < ")).next().unwrap();
                     let words = crate::options::words::split(unredirected).unwrap();
                     let names_swarm = command.contains("--swarm")
-                        || ["login", "up --join"].iter().any(|it| line.starts_with(it));
+                        || ["login", "up --join", "sandbox"].iter().any(|it| line.starts_with(it));
                     // Advice may name a command whose arguments only the user knows.
                     let is_name = entry(&command).is_some() || command == "dataset del";
                     match parse(

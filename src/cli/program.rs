@@ -84,7 +84,8 @@ fn run_command(args: Vec<OsString>) -> ExitCode {
         options::variables::warn_of_ignored(&args::definition());
     }
     target.aim();
-    let outcome = options::given::read_ahead(&target.server)
+    let outcome = options::sandbox::check()
+        .and_then(|()| options::given::read_ahead(&target.server))
         .and_then(|()| runtime.block_on(command(target, Output::stdout(format, advises))));
     runtime.shutdown_timeout(SHUTDOWN);
     let may_be_interrupted =

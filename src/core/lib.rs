@@ -36,6 +36,7 @@ pub mod vec_map;
 pub mod data_dir;
 pub mod os;
 pub mod private;
+pub mod sandbox;
 
 // What tests and the simulator need inside the product.
 pub mod invariant;

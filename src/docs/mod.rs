@@ -21,6 +21,7 @@
 //! - [`redis`]: use a Redis client, and see which commands work.
 //! - [`queues`]: run Celery, Sidekiq, RQ or BullMQ.
 //! - [`http`]: use keys, locks and datasets over HTTP.
+//! - [`sandbox`]: run tests and restore drills with a temporary swarm.
 //!
 //! **Know what to expect**
 //!
@@ -77,6 +78,7 @@ chapter!(scripting, "scripting.md");
 chapter!(redis, "redis.md");
 chapter!(queues, "queues.md");
 chapter!(http, "http.md");
+chapter!(sandbox, "sandbox.md");
 chapter!(consistency, "consistency.md");
 chapter!(limits, "limits.md");
 chapter!(deployment, "deployment.md");

@@ -4,8 +4,8 @@
 //! 2. A name and a ticket of equal strength must agree.
 //! 3. Without any of these, the [current](super::current) swarm counts, or if there is none, the only one that runs.
 //! 4. A command next to a plain `up` may be meant for that node, or come from cron. So while another swarm `default` runs,
-//!    it fails, unless the user has chosen with `login --use`, or its secret fits only one. The same holds for a name that
-//!    several swarms have.
+//!    it fails, unless its secret fits only one, or the user has chosen with `login --use` when that swarm was known already.
+//!    The same holds for a name that several swarms have.
 //!
 //! A swarm whose node is down stays the choice: the command uses a login to the same swarm, or fails.
 
@@ -57,6 +57,13 @@ pub(crate) struct Choice {
     pub(crate) source: Source,
 }
 
+impl Choice {
+    /// The id of the swarm that the command will reach, as far as that is known before it connects.
+    pub(crate) fn reached(&self) -> Option<SwarmId> {
+        self.id.or(self.login.as_ref().and_then(|login| login.swarm))
+    }
+}
+
 /// Chooses the swarm of a command.
 pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure> {
     let Asked { swarm: mut named, mut servers, mut secret, parent } = asked;
@@ -68,7 +75,7 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
         let is_here = parent.swarm.and_then(|id| known.with_id(id)).is_some_and(Swarm::is_served);
         secret = secret.or(parent.secret.clone().filter(|_| !is_here));
         if is_here || parent.addresses.is_empty() {
-            known.assume(Saved { name: parent.name.clone(), swarm: parent.swarm, is_fixed: true });
+            known.assume(Saved { name: parent.name.clone(), swarm: parent.swarm, ..Saved::default() });
             known.is_inherited = true;
         } else if parent.swarm.is_some() || parent.secret.is_some() {
             servers = (
@@ -176,22 +183,14 @@ impl Known {
     /// The swarms that a command may mean by this name or id, or by none.
     fn candidates(&self, named: Option<&str>) -> Vec<&Swarm> {
         let name = named.or(self.saved.as_ref().map(|saved| saved.name.as_str()));
-        let fitting = name.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
-        // A test that deletes its directory after each run names a swarm of which only the latest exists.
-        let is_replaced = |current: &Swarm| {
-            named.is_some()
-                && !self.is_inherited
-                && current.is_gone()
-                && fitting.iter().any(|it| it.has_member())
-        };
-        if let Some(current) =
-            self.current().filter(|current| fitting.contains(current) && !is_replaced(current))
-        {
+        let mut fitting = name.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
+        fitting.retain(|it| named.is_some() || !it.needs_name() || self.current() == Some(*it));
+        if let Some(current) = self.current().filter(|current| fitting.contains(current)) {
             let is_rival =
                 |it: &&Swarm| it.name == named.unwrap_or(DEFAULT_SWARM) && it.has_member() && *it != current;
             return [current]
                 .into_iter()
-                .chain(self.swarms.iter().filter(is_rival).filter(|_| !self.is_fixed()))
+                .chain(self.swarms.iter().filter(is_rival).filter(|it| !self.is_chosen_over(it)))
                 .collect();
         }
         let tiers: [&dyn Fn(&Swarm) -> bool; 4] = [
@@ -218,7 +217,8 @@ impl Known {
         };
         let message = format!(
             "no request was sent: this command may mean several swarms. Name one with --swarm, or with the variable \
-             ROUNDTABLE_SWARM:\n{}\nTo choose one for all commands, run `roundtable login --use SWARM`.",
+             ROUNDTABLE_SWARM:\n{}\nTo choose one for all commands, run `roundtable login --use SWARM`. For a test, use \
+             `roundtable sandbox`.",
             first_few(swarms.iter().map(line)).join("\n")
         );
         let runs = swarms.iter().any(|swarm| !swarm.nodes.is_empty());

@@ -56,7 +56,7 @@ pub(crate) fn name_taken(swarm: &str, directory: &Path) -> Failure {
     let message = format!(
         "not started: {} has the data of a swarm `{swarm}`, and this node would create a second one, with its own keys and \
          locks.\nTo use that swarm, first start its node with {}, or let this node wait for it with --weight 0.\nFor \
-         another swarm, such as a test or a drill, give --swarm with another name. To replace that swarm, {anew}.",
+         a test or a drill, use `roundtable sandbox`. For another swarm, give --swarm with another name. To replace that swarm, {anew}.",
         directory.display(),
         how_to_start(directory)
     );

@@ -13,8 +13,10 @@ use crate::systemd::Record;
 use roundtable_core::access::Secret;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::multiaddr::is_loopback;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::Ticket;
 use roundtable_net::rendezvous::{RegisteredStage, Registration, Rendezvous};
+use roundtable_node::Reach;
 use roundtable_node::internal::DataDirInfo;
 
 /// Digits of an id that name a swarm. Fewer could be the name of a new one.
@@ -24,6 +26,7 @@ const ID_MARK: &str = "id:";
 
 /// A swarm, and all ways to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Swarm {
     pub(crate) name: String,
     /// `None`: its node has not found it yet, or only its name was saved.
@@ -34,12 +37,16 @@ pub(crate) struct Swarm {
     pub(crate) directories: Vec<PathBuf>,
     pub(crate) service: Option<Record>,
     pub(crate) login: Option<Ticket>,
+    /// The login is only for commands that name the swarm.
+    pub(super) is_aside: bool,
     /// A node here has a directory for it, and last ran in this runtime directory.
-    pub(super) is_on_disk: bool,
+    pub(crate) is_on_disk: bool,
     /// A node here was told to join it.
     pub(crate) is_joined: bool,
     /// A node here holds data of it on disk.
     has_data: bool,
+    /// A node here is on a network, or a login leads to it.
+    pub(super) is_on_network: bool,
     secret: Option<Secret>,
 }
 
@@ -48,7 +55,7 @@ pub(crate) struct Swarm {
 pub(crate) struct Known {
     pub(crate) swarms: Vec<Swarm>,
     pub(crate) saved: Option<Saved>,
-    /// Whether that is the swarm of the command that started this one.
+    /// Whether that is the swarm of the command that started this one, or of a sandbox.
     pub(super) is_inherited: bool,
     /// The login that was made or chosen last.
     pub(super) last_login: Option<Ticket>,
@@ -67,6 +74,11 @@ impl Swarm {
     /// The swarm for people: several may have one name.
     pub(crate) fn described(&self) -> String {
         format!("`{}`{}", self.name, self.id.map_or_default(|id| format!(" ({id})")))
+    }
+
+    /// What identifies the swarm over time: its id, or `None` for that of a service in memory, whose id may change.
+    pub(super) fn key(&self) -> Option<SwarmId> {
+        self.id.filter(|_| self.live_service().is_none_or(|service| service.directory.is_some()))
     }
 
     /// The service, unless its node has left for good.
@@ -109,8 +121,13 @@ impl Swarm {
         self.login.is_some() && self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none()
     }
 
+    /// Whether only a command that names it may use it.
+    pub(super) fn needs_name(&self) -> bool {
+        self.is_aside && self.is_elsewhere()
+    }
+
     /// Whether it has no service, running node or data here.
-    pub(super) fn is_vacant(&self) -> bool {
+    pub(crate) fn is_vacant(&self) -> bool {
         self.live_service().is_none() && self.nodes.is_empty() && !self.has_data
     }
 
@@ -120,7 +137,7 @@ impl Swarm {
     }
 
     /// Whether this is one of its secrets, as far as this machine knows.
-    pub(super) fn has_secret(&self, secret: Option<&Secret>) -> bool {
+    pub(crate) fn has_secret(&self, secret: Option<&Secret>) -> bool {
         self.secret.as_ref().map(Secret::common_half) == secret.map(Secret::common_half)
     }
 
@@ -162,7 +179,9 @@ impl Known {
         let (mut services, damage) = Record::of_this_machine();
         services.retain(|it| it.is_in(runtime_dir.as_deref()));
         let logins = Logins::read();
-        let saved = Saved::read(apart.as_deref());
+        let of_sandbox = Sandbox::current().map(|it| Saved { name: it.swarm(), ..Saved::default() });
+        let is_inherited = of_sandbox.is_some();
+        let saved = Saved::read(apart.as_deref()).or(of_sandbox);
         let mut nodes = here.map_or_default(|here| here.all_nodes());
         if let Some((node, swarm)) = member
             && let Some(at) = nodes.iter().position(|it| it.node == node.to_string())
@@ -171,7 +190,7 @@ impl Known {
             nodes[..=at].rotate_right(1);
         }
         let known = Self::of(nodes, directories::all(), services, &logins, saved, apart);
-        Self { damage: logins.damage.or(damage), ..known }
+        Self { damage: logins.damage.or(damage), is_inherited, ..known }
     }
 
     /// Joins what each source says. Members come before other `nodes`.
@@ -191,10 +210,14 @@ impl Known {
             swarm.is_on_disk |= is_ours;
             swarm.has_data |= is_ours && node.is_weightless != Some(true);
             swarm.is_joined |= !node.joined.is_empty();
+            swarm.is_on_network |= node.is_on_network;
             swarm.directories.push(path);
         }
         for login in logins.all() {
-            known.entry(&login.name, login.swarm, login.secret.clone()).login = Some(login.clone());
+            let swarm = known.entry(&login.name, login.swarm, login.secret.clone());
+            swarm.is_on_network = true;
+            swarm.is_aside = login.swarm.is_some_and(|id| logins.aside.contains(&id));
+            swarm.login = Some(login.clone());
         }
         for node in nodes {
             let id = if let RegisteredStage::Member(id) = node.stage { Some(id) } else { None };
@@ -202,6 +225,7 @@ impl Known {
             // A node that has only an address may never find a swarm there.
             swarm.is_joined |= node.is_invited && (id.is_some() || node.secret.is_some());
             swarm.is_on_disk |= node.has_data_on_disk && id.is_some();
+            swarm.is_on_network |= node.addresses.iter().any(|it| !is_loopback(it));
             swarm.nodes.push(node);
         }
         for service in services {
@@ -214,6 +238,7 @@ impl Known {
                 Some(at) => &mut known.swarms[at],
                 None => known.entry(&service.name, service.swarm, service.secret()),
             };
+            swarm.is_on_network |= service.reach != Reach::ThisMachine;
             if swarm.live_service().is_none() {
                 swarm.service = Some(service);
             }

@@ -1,6 +1,7 @@
 //! The logins of a user.
 //!
-//! The file `login` has the ticket that was made or chosen last. The others are in `logins`, by their ids.
+//! The file `login` has the ticket that was made or chosen last. The others are in `logins`, by their ids. An empty
+//! file there marks each login that was saved with `--save-only`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,12 +19,15 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::member::MemberState;
 use roundtable_core::private;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::Ticket;
 use roundtable_wire::SwarmView;
 
 const CURRENT: &str = "login";
 const OTHERS: &str = "logins";
 const CHOICE: &str = "logins/choice.json";
+/// The extension of the file that marks a login as one that only `--swarm` uses.
+const ASIDE: &str = "only-named";
 /// Addresses in a login: enough for a swarm of which some nodes have gone.
 const MAX_ADDRESSES: usize = 16;
 /// How long a command waits for the list of members, to bring these addresses up to date.
@@ -36,6 +40,8 @@ pub(crate) struct Logins {
     /// The one that was made or chosen last.
     pub(crate) current: Option<Ticket>,
     pub(super) others: Vec<Ticket>,
+    /// The swarms whose logins were saved with `--save-only`.
+    pub(super) aside: Vec<SwarmId>,
     pub(super) older_choice: Option<Saved>,
     /// Why the current one could not be read.
     pub(crate) damage: Option<Failure>,
@@ -59,7 +65,7 @@ impl OlderChoice {
             _ if self.is_chosen => (login.name.clone(), login.swarm),
             beside => (DEFAULT_SWARM.to_owned(), Some(beside?.parse().ok()?)),
         };
-        Some(Saved { name, swarm, is_fixed: false })
+        Some(Saved { name, swarm, ..Saved::default() })
     }
 }
 
@@ -71,7 +77,8 @@ pub(crate) fn id(ticket: &Ticket) -> String {
 impl Logins {
     /// The logins for a command. Under `sudo -E`, those of its user count if root has none.
     pub(crate) fn read() -> Self {
-        let mut directories = state::directory().into_iter().chain(crate::os::state_directory());
+        let of_caller = crate::os::state_directory().filter(|_| Sandbox::current().is_none());
+        let mut directories = state::directory().into_iter().chain(of_caller);
         directories
             .find(|it| it.join(CURRENT).exists() || it.join(OTHERS).exists())
             .map_or_default(Self::sound)
@@ -92,7 +99,9 @@ impl Logins {
         let older = fs::read(directory.join(CHOICE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let older_choice =
             older.zip(current.as_ref()).and_then(|(older, login)| OlderChoice::migrated(older, login));
-        Self { directory, current, others, older_choice, damage }
+        let is_aside = |it: &&Ticket| directory.join(OTHERS).join(id(it)).with_extension(ASIDE).exists();
+        let aside = others.iter().filter(is_aside).filter_map(|it| it.swarm).collect();
+        Self { directory, current, others, aside, older_choice, damage }
     }
 
     /// The current login, then the others.
@@ -107,7 +116,17 @@ impl Logins {
             write_private(&self.other(previous), &Hidden(previous.to_string()))?;
         }
         write_private(&self.directory.join(CURRENT), &Hidden(ticket.to_string()))?;
-        remove(&self.other(ticket))
+        self.remove_other(ticket)
+    }
+
+    /// Saves a login that only commands with `--swarm` use. An earlier login to its swarm only gets the new ticket.
+    pub(crate) fn set_aside(&self, ticket: &Ticket) -> io::Result<()> {
+        if let Some(old) = self.all().find(|old| old.swarm == ticket.swarm) {
+            return self.replace(old, ticket);
+        }
+        private::make_directory(&self.directory.join(OTHERS))?;
+        write_private(&self.other(ticket).with_extension(ASIDE), &Hidden(String::new()))?;
+        write_private(&self.other(ticket), &Hidden(ticket.to_string()))
     }
 
     /// Replaces a ticket, unless the user has changed that login meanwhile.
@@ -123,11 +142,16 @@ impl Logins {
     /// Forgets a login. `None`: the current one, even if it is damaged.
     pub(crate) fn forget(&self, ticket: Option<&Ticket>) -> io::Result<()> {
         let ticket = ticket.or(self.current.as_ref());
-        ticket.map_or(Ok(()), |ticket| remove(&self.other(ticket)))?;
+        ticket.map_or(Ok(()), |ticket| self.remove_other(ticket))?;
         if ticket == self.current.as_ref() {
             remove(&self.directory.join(CURRENT))?;
         }
         Ok(())
+    }
+
+    fn remove_other(&self, ticket: &Ticket) -> io::Result<()> {
+        remove(&self.other(ticket))?;
+        remove(&self.other(ticket).with_extension(ASIDE))
     }
 
     fn other(&self, ticket: &Ticket) -> PathBuf {

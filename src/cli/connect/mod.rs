@@ -30,6 +30,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::local::settings::how_to_start;
 use crate::local::user_file::MAX_TICKET_BYTES;
+use crate::options::sandbox;
 use crate::options::variables::bare;
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
@@ -44,8 +45,9 @@ use roundtable_client::{ConnectError, Connection, ConnectionBuilder, Error};
 use roundtable_core::access::{Rights, Secret, SecretError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::Ticket;
-pub(super) use target::Target;
+pub(super) use target::{PARENT_VARIABLE, Target};
 use ticket_files::TicketFiles;
 
 /// The environment variable that holds a secret itself.
@@ -210,6 +212,7 @@ fn builder(target: &Target, choice: &Choice) -> ConnectionBuilder {
 /// What to do if no node of the chosen swarm runs here.
 fn how_to_reach(choice: &Choice, known: &Known) -> String {
     let start = match &choice.swarm {
+        None if Sandbox::current().is_some() => "A sandbox doesn't see the swarms of your account".to_owned(),
         Some(Swarm { service: Some(service), .. }) => service.advice(),
         Some(Swarm { directories, .. }) if !directories.is_empty() => {
             format!("{} starts one", how_to_start(&directories[0]))
@@ -244,7 +247,7 @@ pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
     let read = match &target.secret_file {
         Some(file) => secret_of_file(file),
         None => match std::env::var(SECRET_VARIABLE) {
-            Ok(text) if !bare(&text).is_empty() => {
+            Ok(text) if !bare(&text).is_empty() && !sandbox::ignores(SECRET_VARIABLE, &text) => {
                 secret_in(bare(&text)).map_or_else(|| bare(&text).parse(), Ok)
             }
             _ => return Ok(None),

@@ -20,13 +20,18 @@ const FILE: &str = "current.json";
 const MAX_CHOICES: usize = 256;
 
 /// The swarm that commands use unless they name another.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Saved {
     pub(crate) name: String,
     /// `None`: the swarm of the service with that name, or else the only swarm with that name.
     pub(crate) swarm: Option<SwarmId>,
-    /// The user has chosen it with `login --use`, so commands use it whatever else runs.
+    /// The user has chosen it with `login --use`, so `up` and `service` use it too.
     pub(crate) is_fixed: bool,
+    /// The [keys](super::known::Swarm::key) of the swarms that the account knew at that moment. Commands use the chosen
+    /// swarm even while one of those runs. `None`: version 0.2.0 has saved the choice.
+    pub(crate) chosen_over: Option<Vec<Option<SwarmId>>>,
+    /// Whether the swarm has been on a network, so that it may go on elsewhere. `None`: unknown.
+    pub(crate) is_on_network: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -26,7 +26,7 @@ use roundtable_net::{Ticket, canonical};
 
 /// The swarm of the command that started this one, as a [`Parent`]. `ROUNDTABLE_SERVER` could not tell it from a swarm that
 /// a script names.
-const PARENT_VARIABLE: &str = "ROUNDTABLE_PARENT_SWARM";
+pub(crate) const PARENT_VARIABLE: &str = "ROUNDTABLE_PARENT_SWARM";
 
 // Which swarm to use, and how to reach it. No doc comment: clap would show it as the program's description.
 #[derive(Debug, Clone, Args)]
@@ -105,6 +105,24 @@ impl Target {
     pub(crate) fn here(&self, swarm: &str) -> Self {
         let sources = Sources { server: Source::Option, swarm: Source::Option, ..self.sources };
         Self { server: Vec::new(), swarm: swarm.to_owned(), sources, ..self.clone() }
+    }
+
+    /// The same variables without the options `--swarm` and `--server`: what the next command of the user has.
+    pub(crate) fn without_options(&self) -> Self {
+        let mut next = self.clone();
+        if self.sources.swarm == Source::Option {
+            next.sources.swarm = Source::Unset;
+        }
+        if self.sources.server == Source::Option {
+            next.sources.server = Source::Unset;
+            next.server.clear();
+        }
+        next
+    }
+
+    /// Whether this process is part of a script that has inherited its swarm.
+    pub(crate) fn has_parent(&self, known: &Known) -> bool {
+        self.parent(known).0.is_some()
     }
 
     /// The name or id behind `--swarm` or its variable.

@@ -109,7 +109,12 @@ impl DirectoryRequest {
     fn fits(&self, directory: &Directory) -> bool {
         // An unreadable directory may have the data that the user expects: don't skip it silently.
         let Some(node) = &directory.node else { return self.join.is_empty() };
-        let Some(swarm) = node.swarm else { return true };
+        let is_named = node.name == self.swarm || node.swarm_name == self.swarm;
+        let Some(swarm) = node.swarm else {
+            // The note of a leave leads back to that swarm. It is for a node of that name that has no other one to join.
+            let is_alone = self.running.is_empty() && self.running_in.is_empty();
+            return !node.has_left || !self.join.is_empty() || (is_named && is_alone);
+        };
         // Data that needed a secret is not shown to everyone.
         if self.open && node.secret.is_some() {
             return false;
@@ -123,7 +128,6 @@ impl DirectoryRequest {
             return swarm == id;
         }
         let is_running = |node: &NodeId| self.running.contains(node);
-        let is_named = node.name == self.swarm || node.swarm_name == self.swarm;
         is_named
             && (self.running.is_empty()
                 || self.running_in.contains(&swarm)
@@ -144,6 +148,10 @@ impl Directory {
 
     fn is_weightless(&self) -> Option<bool> {
         self.node.as_ref()?.is_weightless
+    }
+
+    fn has_left(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.has_left)
     }
 
     /// Whether it is a data directory without data.
@@ -192,7 +200,7 @@ impl Candidates {
         // The nodes that stopped last have the newest data.
         let is_of_kind =
             |directory: &Directory| directory.is_weightless().unwrap_or(false) == request.is_weightless;
-        directories.sort_by_key(|it| (it.is_blank(), !is_of_kind(it), Reverse(it.last_used)));
+        directories.sort_by_key(|it| (it.is_blank(), !it.has_left(), !is_of_kind(it), Reverse(it.last_used)));
         let foreign = directories.extract_if(.., |directory| request.is_foreign(directory)).collect();
         // The only directory of a swarm leads back to it, so a node with data takes it even if it had the weight 0.
         let with_data = directories.iter().filter(|directory| directory.is_weightless() != Some(true));
@@ -228,6 +236,11 @@ let node = directory.node.as_ref()?;
     /// Whether the node will begin with nothing.
     pub(crate) fn is_new(&self) -> bool {
         self.fitting.front().is_none_or(Directory::is_blank) && self.of_other_kind.is_empty()
+    }
+
+    /// Whether the node of the best directory has left a swarm that goes on elsewhere.
+    pub(crate) fn has_left(&self) -> bool {
+        self.fitting.front().is_some_and(Directory::has_left)
     }
 
     /// The swarm of the best directory that no node uses, if its node held data.
@@ -541,6 +554,16 @@ mod tests {
     fn an_unreadable_directory_is_not_skipped_and_an_empty_one_is_reused() {
         let found = [directory(1, 7), unreadable(2), blank(3)];
         assert_eq!(tried(&plain(), &found, 4), ["/2", "/1", "/3", "/4"]);
+    }
+
+    #[test]
+    fn a_directory_that_has_left_a_swarm_is_kept_for_the_next_node_of_that_name() {
+        let mut left = directory(1, 7);
+        left.node = left.node.map(|node| DataDirInfo { swarm: None, has_left: true, ..node });
+        assert_eq!(tried(&plain(), &[left.clone(), blank(2)], 1), ["/1"]);
+        let other = DirectoryRequest { swarm: "other".to_owned(), ..plain() };
+        let beside = DirectoryRequest { running: vec![node(9)], ..plain() };
+        assert_eq!([other, beside].map(|it| tried(&it, std::slice::from_ref(&left), 1)), [["/2"], ["/2"]]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub(super) mod http;
 pub(super) mod input;
 mod port;
 pub(super) mod redis;
+pub(super) mod sandbox;
 pub(super) mod tls;
 pub(super) mod variables;
 pub(super) mod words;

@@ -22,6 +22,8 @@ pub(super) async fn bind_first<const PORT: u16, L, E: Error>(
         cause.is_some_and(|cause| cause.kind() == io::ErrorKind::AddrInUse)
     };
     if let Some(host) = host_alone(address) {
+        // The account's clients must not find a sandbox at the usual port.
+        let ports = if roundtable_core::sandbox::Sandbox::current().is_some() { &[0] } else { ports };
         for port in ports {
             match bind(SocketAddr::new(host, *port).into()).await {
                 Err(error) if is_in_use(&error) => {}

@@ -8,6 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use super::sandbox;
 use crate::output::render::note;
 
 const PREFIX: &str = "ROUNDTABLE_";
@@ -32,6 +33,10 @@ const OTHERS: &[&str] = &[
     "ARGUMENTS_PIPE",
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
+    "SANDBOX",
+    "REDIS_URL",
+    "HTTP_URL",
+    "HTTP_TOKEN",
 ];
 /// Variables that have no effect beside another, which a unit may have set.
 const OVERRIDDEN: [(&str, &str); 2] = [("SECRET", "SECRET_FILE"), ("IN_MEMORY", "DATA_DIR")];
@@ -80,13 +85,13 @@ fn set(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !bare(value).is_empty())
 }
 
-/// Ignores empty variables and those of Kubernetes, and lets every switch take only what is true or false.
+/// Ignores empty variables, those of Kubernetes and those from outside a sandbox. Lets every switch take only what is true
+/// or false.
 pub(crate) fn applied(command: Command) -> Command {
+    let is_foreign = |name: &str, value: &str| is_service_link(name, value) || sandbox::ignores(name, value);
     let option = |option: Arg| match value(&option) {
         Some(value) if bare(&value).is_empty() => option.env(None),
-        Some(value)
-            if option.get_env().is_some_and(|name| is_service_link(&name.to_string_lossy(), &value)) =>
-        {
+        Some(value) if option.get_env().is_some_and(|name| is_foreign(&name.to_string_lossy(), &value)) => {
             option.env(None)
         }
         Some(_) if matches!(option.get_action(), ArgAction::SetTrue) => option.value_parser(switch),

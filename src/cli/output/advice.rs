@@ -70,7 +70,7 @@ impl SwarmOptions {
             ("--server", &servers),
         ];
         let taken = match own.split(' ').next().unwrap_or_default() {
-            "help" | "version" | "completions" | "man" | "demo" => 0,
+            "help" | "version" | "completions" | "man" | "demo" | "sandbox" => 0,
             // These name a swarm by themselves.
             "login" => 1,
             "up" if has("--join") => 1,

@@ -25,6 +25,7 @@ use crate::output::render::{note, visible};
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::rendezvous::swarms_here;
 use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_node::Reach;
@@ -146,8 +147,11 @@ impl Record {
         self.directory.as_deref().or(self.saved_in.as_deref())
     }
 
-    /// This user's services on this machine, and why a record could not be read.
+    /// This user's services on this machine, and why a record could not be read. A sandbox has none.
     pub(crate) fn of_this_machine() -> (Vec<Self>, Option<Failure>) {
+        if Sandbox::current().is_some() {
+            return (Vec::new(), None);
+        }
         let state = state::directory();
         let units = unit::usual_directory();
         let entries = state.iter().chain(&units).filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();

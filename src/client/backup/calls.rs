@@ -89,7 +89,7 @@ impl Client {
     /// since. The deadline applies to each step.
     ///
     /// A swarm with the name and the secret of the swarm that made the backup is refused, because it could get that swarm's
-    /// clients. Give a drill another name. To replace a swarm that is lost, use [`Client::take_over`].
+    /// clients. For a drill, use `roundtable sandbox --restore`. To replace a swarm that is lost, use [`Client::take_over`].
     ///
     /// # Errors
     /// Each says what the swarm then holds.

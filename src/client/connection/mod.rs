@@ -25,6 +25,7 @@ use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::sandbox::Sandbox;
 use roundtable_core::time::Clock;
 use roundtable_net::Rpc;
 use roundtable_net::future::boxed;
@@ -76,7 +77,8 @@ impl ConnectionBuilder {
         self
     }
 
-    /// Addresses or tickets of the swarm. Default: the nodes of this user on this machine.
+    /// Addresses or tickets of the swarm. Default: the nodes of this user on this machine, or inside `roundtable sandbox`,
+    /// the sandbox's swarm.
     ///
     /// With a ticket, the connection enters only the ticket's swarm, a swarm into which that has dissolved, or a restored
     /// copy of it.
@@ -127,6 +129,20 @@ impl ConnectionBuilder {
         None
     }
 
+    /// In a sandbox, a program that looks for its swarm on this machine gets the sandbox's swarm, unless it has started
+    /// its own there. So it needs no change for a test.
+    fn apply_sandbox(&mut self) {
+        if self.join.is_empty()
+            && self.among.is_none()
+            && self.runtime_directory.is_none()
+            && let Some(sandbox) = Sandbox::current()
+            && Rendezvous::open(None).is_ok_and(|here| here.nodes(&self.swarm).is_empty())
+        {
+            self.swarm = sandbox.swarm();
+            self.secret = None;
+        }
+    }
+
     /// Connects to the swarm.
     ///
     /// # Errors
@@ -140,6 +156,7 @@ impl ConnectionBuilder {
     pub async fn connect_noting(mut self, cause: &mut Option<Cause>) -> Result<Connection, ConnectError> {
         let began = Instant::now();
         let followed = self.apply_login().await;
+        self.apply_sandbox();
         let limit = self.timeout.saturating_sub(began.elapsed());
         let (tickets, mut given) = split(&self.join)?;
         let swarm = tickets.first().map_or_else(|| self.swarm.clone(), |ticket| ticket.name.clone());

@@ -26,6 +26,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::os::PATIENCE;
 use roundtable_core::private;
+use roundtable_core::sandbox::Sandbox;
 
 /// Time between attempts to take a lock that another process holds.
 const LOCK_POLL: Duration = Duration::from_millis(20);
@@ -332,11 +333,16 @@ pub struct RuntimeLock {
 
 impl Rendezvous {
     /// Opens the given directory, or the user's own: `$XDG_RUNTIME_DIR/roundtable`, else one in the directory for
-    /// temporary files; on Windows, one below `%LOCALAPPDATA%`. Creates it if it is missing.
+    /// temporary files; on Windows, one below `%LOCALAPPDATA%`. A [`Sandbox`] has its own. Creates it if it is
+    /// missing.
     ///
     /// # Errors
-    /// If it cannot be created, belongs to another user or is open to others.
-    pub fn open(directory: Option<PathBuf>) -> io::Result<Self> {
+    /// If it cannot be created, belongs to another user or is open to others, or if the sandbox has ended.
+    pub fn open(mut directory: Option<PathBuf>) -> io::Result<Self> {
+        if let Some(sandbox) = Sandbox::current().filter(|_| directory.is_none()) {
+            sandbox.check()?;
+            directory = Some(sandbox.runtime_directory());
+        }
         let rendezvous =
             Self { dirs: directory.map_or_else(RuntimeDirs::of_this_process, RuntimeDirs::only) };
         rendezvous.directory()?;

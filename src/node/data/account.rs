@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::data::DataDirInfo;
 use crate::machine;
 use roundtable_core::os;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::rendezvous::Registration;
 
 /// The folder with the links.
@@ -26,8 +27,11 @@ pub fn caller_of_sudo() -> Option<u32> {
 /// The state directory of this user; `None` if there is no home directory.
 ///
 /// `sudo -E` passes on the home of its user. Files of root would lock that user out, so root takes its own home, unless
-/// it has a node there already.
+/// it has a node there already. A [`Sandbox`] has its own directory.
 pub fn state_directory() -> Option<PathBuf> {
+    if let Some(sandbox) = Sandbox::current() {
+        return Some(sandbox.state_directory());
+    }
     let named = os::state_directory()?;
     let owner = |path: &Path| os::owner(&path.metadata().ok()?);
     let caller = caller_of_sudo();
@@ -53,15 +57,24 @@ pub fn links(state: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(state.join(LINKS)).into_iter().flatten().flatten().take(MAX_LINKS).map(|link| link.path())
 }
 
+/// The paths of this user's data directories, which may no longer exist.
+fn known_paths() -> BTreeSet<PathBuf> {
+    let Some(state) = state_directory() else { return BTreeSet::new() };
+    nodes_in(&state).chain(links(&state).filter_map(|link| os::linked(&link))).collect()
+}
+
+/// Whether a data directory of this user can't be read, so that it may be of any swarm.
+pub fn has_unreadable_directory() -> bool {
+    known_paths().iter().any(|path| path.try_exists().unwrap_or(true) && DataDirInfo::read(path).is_err())
+}
+
 /// The directories of this user's nodes on this machine that are in a swarm. What can't be read is left out.
 pub fn data_directories() -> Vec<(PathBuf, DataDirInfo)> {
-    let Some(state) = state_directory() else { return Vec::new() };
-    let linked = links(&state).filter_map(|link| os::linked(&link));
-    let paths: BTreeSet<PathBuf> = nodes_in(&state).chain(linked).collect();
     let machine = machine::id();
     let is_here =
         |node: &DataDirInfo| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
-    let nodes = paths.into_iter().filter_map(|path| DataDirInfo::read(&path).ok().map(|node| (path, node)));
+    let nodes =
+        known_paths().into_iter().filter_map(|path| DataDirInfo::read(&path).ok().map(|node| (path, node)));
     nodes.filter(|(_, node)| node.swarm.is_some() && is_here(node)).collect()
 }
 

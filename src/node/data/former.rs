@@ -1,4 +1,4 @@
-//! The swarm that a program's node has left, if it goes on elsewhere. The next start waits for it, and creates no second one.
+//! The swarm that a node has left, if it goes on elsewhere. The next start waits for it, and creates no second one.
 //!
 //! The note is the last swarm file under another name, which earlier releases ignore. It counts only while the directory
 //! is in no swarm. It stays until the next leave, because a node that stops just after it has joined is in none again.
@@ -16,7 +16,7 @@ use roundtable_protocol::RememberedMember;
 use roundtable_ring::Host;
 
 /// The file of the [`FormerSwarm`].
-const LEFT_FILE: &str = "left";
+pub(super) const LEFT_FILE: &str = "left";
 /// The most members that the next start dials, and the most addresses of each.
 const MAX_DIALLED: (usize, usize) = (8, 2);
 

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::former::LEFT_FILE;
 use super::{DataError, NodeDirectory, SWARM_FILE, SwarmFile, or_full};
-use crate::Reach;
+use crate::machine::reach::{Reach, is_on_network};
 use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::data_dir::{FileError, IDENTITY_FILE};
@@ -66,6 +67,10 @@ pub struct DataDirInfo {
     pub is_weightless: Option<bool>,
     /// Its last runtime directory, if that kept it apart from the user's other nodes.
     pub apart: Option<String>,
+    /// Whether other machines could reach it, as far as that is known.
+    pub is_on_network: bool,
+    /// Whether it has left a swarm that goes on elsewhere. Then it has no swarm, but the names and the machine are set.
+    pub has_left: bool,
 }
 
 /// A runtime directory as a data directory records it.
@@ -87,12 +92,16 @@ impl DataDirInfo {
 
     /// Where the node of a data directory last listened.
     pub fn last_reach(path: &Path) -> Option<Reach> {
-        Some(decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.reach)
+        Some(Self::last_start(path)?.reach)
     }
 
     /// The port on which the node of a data directory last listened, unless it was told its addresses.
     pub fn last_port(path: &Path) -> Option<u16> {
-        decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.port
+        Self::last_start(path)?.port
+    }
+
+    fn last_start(path: &Path) -> Option<LastStart> {
+        decode(&DataDir::peek(path, START_FILE).ok()??).ok()
     }
 
     /// Reads a data directory, which another process may have open.
@@ -113,7 +122,7 @@ impl DataDirInfo {
             let mut swarms = names.filter_map(|name| name.to_str()?.parse::<SwarmId>().ok());
             return match swarms.next() {
                 Some(_) => Err(DataError::Missing { path: path.join(SWARM_FILE) }),
-                None => Ok(Self::default()),
+                None => Ok(Self::after_leave(path).unwrap_or_default()),
             };
         };
         let last: Option<LastStart> = match DataDir::peek(path, START_FILE)? {
@@ -125,6 +134,7 @@ impl DataDirInfo {
             Some(LastStart { reach: Reach::Exact(addresses), .. }) => addresses.clone(),
             _ => Vec::new(),
         };
+        let is_on_network = last.as_ref().is_none_or(|last| is_on_network(&last.reach));
         let weightless = DataDir::peek(path, WEIGHTLESS_FILE).ok().flatten();
         let (name, joined) =
             last.map_or_else(|| (file.name.clone(), Vec::new()), |last| (last.swarm, last.join));
@@ -139,6 +149,21 @@ impl DataDirInfo {
             listen,
             is_weightless: weightless.and_then(|bytes| decode(&bytes).ok()),
             apart: DataDir::peek(path, RUNTIME_FILE).ok().flatten().and_then(|bytes| decode(&bytes).ok()),
+            is_on_network,
+            has_left: false,
+        })
+    }
+
+    /// Reads a directory without a swarm, if it has the note of a leave.
+    fn after_leave(path: &Path) -> Option<Self> {
+        let former = SwarmFile::decode(&DataDir::peek(path, LEFT_FILE).ok()??).ok()??;
+        let last = Self::last_start(path);
+        Some(Self {
+            name: last.as_ref().map_or(&former.name, |last| &last.swarm).clone(),
+            swarm_name: former.name,
+            machine: last.and_then(|last| last.machine),
+            has_left: true,
+            ..Self::default()
         })
     }
 }

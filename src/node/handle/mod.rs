@@ -6,6 +6,7 @@ pub(crate) mod signals;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -75,6 +76,7 @@ pub struct Node {
     pub(crate) signals: Arc<NodeSignals>,
     pub(crate) swarm: String,
     pub(crate) reach: Reach,
+    departure_note: Option<PathBuf>,
     pub(crate) is_durable: bool,
     pub(crate) restoring: Arc<restoring::Restoring>,
     pub(crate) tasks: Mutex<JoinSet<()>>,
@@ -96,6 +98,7 @@ pub(crate) struct Parts {
     pub(crate) search: Option<obstacles::Search>,
     pub(crate) has_mdns: bool,
     pub(crate) owns_process: bool,
+    pub(crate) departure_note: Option<PathBuf>,
     pub(crate) restoring: Arc<restoring::Restoring>,
     pub(crate) runtime: Runtime,
     pub(crate) worker: services::WorkerSetup,
@@ -155,6 +158,7 @@ impl Node {
             signals: parts.signals,
             swarm: parts.swarm,
             reach: parts.reach,
+            departure_note: parts.departure_note,
             is_durable,
             restoring: parts.restoring,
             tasks: Mutex::new(tasks),
@@ -202,6 +206,12 @@ impl Node {
     /// Which processes can reach the node.
     pub fn reach(&self) -> &Reach {
         &self.reach
+    }
+
+    /// The file that notes a swarm that the node has left, if only that file keeps it from creating another one.
+    #[doc(hidden)]
+    pub fn departure_note(&self) -> Option<&Path> {
+        self.departure_note.as_deref()
     }
 
     /// Whether the swarm has no secret, so that any process that reaches the node may join.

@@ -22,7 +22,7 @@ const WITH_GIVEN_SECRET: usize = 2;
 impl Start {
     /// Whether the node may create the swarm. After it has left one, it waits for that.
     pub(super) fn creation(&self, is_registered: bool) -> Creation {
-        if self.history.departure.is_some() && self.history.missing_backup.is_none() {
+        if self.history.departure.is_some() {
             return Creation::Never;
         }
         self.creation_if_new(is_registered)

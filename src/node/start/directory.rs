@@ -86,9 +86,7 @@ impl Start {
             Ok(found) => {
                 let mut found = found?;
                 warn_unless_private(found.data.path());
-                if !self.options.owns_process {
-                    found.data.note_leave_of(found.identity.node_id());
-                }
+                found.data.note_leave_of(found.identity.node_id());
                 Ok(Some(found))
             }
             Err(error) => std::panic::resume_unwind(error.into_panic()),

@@ -1,5 +1,5 @@
-//! How a program's node finds its swarm: where it listens for it, whether it waits for one that it has left, and what it
-//! says while it waits.
+//! How a node finds its swarm: where it listens for it, whether it waits for one that it has left, and what a program's
+//! node says while it waits.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ const IF_ALL_HAVE_LEFT: &str = "If all members have left that swarm, none create
     a program that has no `join`, delete the file `left` in its `data_dir`, and start it. If the new swarm has another \
     secret, give `join` its ticket.";
 
-/// A directory's note that its node has left a swarm. A program's node then waits for that swarm, and creates no other.
+/// A directory's note that its node has left a swarm. The node then waits for that swarm, and creates no other.
 #[derive(Debug)]
 pub(super) struct Departure {
     /// `None`: the note can't be read.
@@ -28,9 +28,9 @@ pub(super) struct Departure {
 }
 
 impl Start {
-    /// Reads the note of a leave. It counts only for a program's node, and unless the options mean another swarm.
+    /// Reads the note of a leave. It counts unless the options mean another swarm.
     pub(super) fn departure(&self, data: &NodeDirectory) -> Option<Departure> {
-        if self.options.owns_process {
+        if self.options.begins_anew || self.options.backup.is_some() {
             return None;
         }
         let swarm = match data.former_swarm() {
@@ -49,7 +49,7 @@ impl Start {
     }
 
     /// The note of a leave, if nothing else keeps the node from creating a swarm.
-    fn held_back_by(&self) -> Option<&Path> {
+    pub(super) fn held_back_by(&self) -> Option<&Path> {
         let would_create = self.options.weight != Some(0) && self.creation_if_new(false) != Creation::Never;
         self.history.departure.as_ref().filter(|_| would_create).map(|departure| departure.note.as_path())
     }

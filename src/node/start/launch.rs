@@ -97,6 +97,7 @@ impl Start {
             rpc,
             signals,
             search: self.search(&swarm, &plan.seeds),
+            departure_note: self.held_back_by().map(std::path::Path::to_owned),
             swarm,
             has_mdns: self.has_mdns(&plan.reach),
             owns_process: self.options.owns_process,

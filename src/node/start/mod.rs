@@ -31,6 +31,7 @@ use roundtable_core::access::Secret;
 use roundtable_core::data_dir::Progress;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::member::MAX_ADDRESSES;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::rendezvous::Rendezvous;
 use roundtable_ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_wire::{LabelError, Labels, NodeName};
@@ -64,9 +65,8 @@ pub const REPLICAS: usize = 3;
 /// | [`expect`](Self::expect) on the network with a new secret | waits, and warns | refuses to start |
 /// | a missing address of [`Reach::Exact`] | fails to start | waits for it |
 /// | the ports of stopped nodes | may take one | leaves them free |
-/// | a swarm of its name nearby, with another secret | creates its own, and warns | looks first, and asks at a terminal |
+/// | a swarm of its name nearby, with another secret | creates its own, and warns | looks first, and asks at a terminal or fails |
 /// | beside a service | knows only its data directory, and fails if it would create the swarm | holds no data, listens as the service does, and creates no swarm |
-/// | after leaving a swarm on other machines | waits for that swarm | may create another, except as a service |
 /// | after `remove` | serves no more, and joins at its next start | joins again at once, if it has a directory |
 /// | signals, `stop` and `expel` | end it in [`Node::leave_on_signal`] | end it |
 #[derive(Debug, Clone)]
@@ -454,7 +454,26 @@ impl NodeBuilder {
     /// node of `roundtable up` has the data of a swarm with that name. The node is not running then.
     pub async fn start(self) -> Result<Node, StartError> {
         // Boxed, so that the futures of callers stay small.
-        Box::pin(Start::new(self)?.run()).await
+        Box::pin(Start::new(self.within_sandbox())?.run()).await
+    }
+
+    /// In a sandbox, a node of this machine leaves the usual port to the account's nodes. One that names no swarm and
+    /// keeps no data joins the sandbox's swarm. A data directory would outlive that swarm, and never have a quorum again.
+    fn within_sandbox(mut self) -> Self {
+        let Some(sandbox) = Sandbox::current() else { return self };
+        if self.reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine) {
+            return self;
+        }
+        if self.data_dir.as_deref().and_then(crate::data::DataDirInfo::last_port).is_none() {
+            self.port.get_or_insert(0);
+        }
+        let names_swarm =
+            self.swarm != DEFAULT_SWARM || !self.join.is_empty() || self.secret.is_some() || self.open;
+        let is_plain = matches!(self.runtime_directory, RuntimeDirectory::Default) && !self.owns_process;
+        if is_plain && !names_swarm && self.data_dir.is_none() {
+            self.swarm = sandbox.swarm();
+        }
+        self
     }
 
     /// Checks each option, and that none contradicts another.

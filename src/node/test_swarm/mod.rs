@@ -3,7 +3,7 @@
 mod thread;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{Node, NodeBuilder, REPLICAS, Reach};
@@ -50,7 +50,8 @@ use thread::NodeThread;
 #[derive(Debug)]
 pub struct TestSwarm {
     builder: NodeBuilder,
-    directory: PathBuf,
+    /// Where the nodes have their data directories. `None`: they run in memory.
+    directory: Option<PathBuf>,
     members: Vec<TestMember>,
 }
 
@@ -80,12 +81,28 @@ impl TestSwarm {
     /// # Errors
     /// As [`NodeBuilder::start`]. No node runs then.
     pub async fn start_with(nodes: usize, builder: NodeBuilder) -> Result<Self, StartError> {
-        let builder = builder.reach(Reach::ThisMachine).mdns(false).without_runtime_directory();
-        let mut swarm = Self {
-            builder: builder.open(false).secret(Secret::random()).discovery_window(Duration::ZERO),
-            directory: std::env::temp_dir().join(format!("roundtable-test-{:032x}", rand::random::<u128>())),
-            members: Vec::new(),
-        };
+        let directory = std::env::temp_dir().join(format!("roundtable-test-{:032x}", rand::random::<u128>()));
+        Self::start_in(nodes, builder.without_runtime_directory(), Some(directory)).await
+    }
+
+    /// A swarm in memory, which the processes with this runtime directory find.
+    #[doc(hidden)]
+    pub async fn start_in_memory(
+        nodes: usize,
+        builder: NodeBuilder,
+        runtime: &Path,
+    ) -> Result<Self, StartError> {
+        Self::start_in(nodes, builder.runtime_directory(runtime), None).await
+    }
+
+    async fn start_in(
+        nodes: usize,
+        builder: NodeBuilder,
+        directory: Option<PathBuf>,
+    ) -> Result<Self, StartError> {
+        let builder = builder.reach(Reach::ThisMachine).mdns(false).open(false).secret(Secret::random());
+        let mut swarm =
+            Self { builder: builder.discovery_window(Duration::ZERO), directory, members: Vec::new() };
         for _ in 0..nodes {
             let number = swarm.start_member().await?;
             swarm.node(number).in_swarm().await;
@@ -207,7 +224,8 @@ impl TestSwarm {
 
     async fn start_node(&self, number: usize, thread: &NodeThread, port: u16) -> Result<Node, StartError> {
         let tickets: Vec<String> = self.nodes().map(Node::ticket).collect();
-        let builder = self.builder.clone().join(tickets).data_dir(self.directory.join(number.to_string()));
+        let data_dir = self.directory.iter().map(|directory| directory.join(number.to_string()));
+        let builder = data_dir.fold(self.builder.clone().join(tickets), NodeBuilder::data_dir);
         thread.run(boxed(builder.port(port).start())).await
     }
 
@@ -228,12 +246,12 @@ fn port_of(node: &Node) -> u16 {
 impl Drop for TestSwarm {
     fn drop(&mut self) {
         self.members.clear();
+        let Some(directory) = self.directory.take() else { return };
         // The nodes may still be writing. Under another name, the directory gets no new files while it is removed.
-        let removed = self.directory.with_extension("removed");
-        let result = fs::rename(&self.directory, &removed).and_then(|()| fs::remove_dir_all(&removed));
+        let removed = directory.with_extension("removed");
+        let result = fs::rename(&directory, &removed).and_then(|()| fs::remove_dir_all(&removed));
         if result.is_err_and(|error| os::PATIENCE.is_held(&error)) {
             // The nodes may need this thread to close their files.
-            let directory = self.directory.clone();
             drop(std::thread::Builder::new().spawn(move || {
                 drop(os::rename(&directory, &removed));
                 drop(os::remove_dir_all(&removed));

@@ -1,8 +1,10 @@
 //! The command line on its machine: installation, services, settings and output.
 
 mod installation;
+mod sandbox;
 
 mod lab {
+    mod accounts;
     mod blocked_output;
     mod environments;
     mod many_keys;

@@ -7,8 +7,8 @@ use serde_json::json;
 use crate::commands::{Command, access};
 use crate::connect::Target;
 use crate::connect::cause::fix_for;
-use crate::connect::choice::Source;
-use crate::connect::code::{mistyped, redeemed};
+use crate::connect::choice::{Choice, Source};
+use crate::connect::code::{has_code, mistyped, redeemed};
 use crate::connect::current::Arrival;
 use crate::connect::known::{Known, Swarm, marked_id};
 use crate::connect::logins::{Logins, id, with_members};
@@ -16,7 +16,7 @@ use crate::connect::search::Guest;
 use crate::local::{inherited, state};
 use crate::options::given::given;
 use crate::os;
-use crate::output::advice::followed_by;
+use crate::output::advice::{followed_by, quoted};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note};
@@ -24,6 +24,7 @@ use roundtable_client::report::view::plain_address;
 use roundtable_client::{Connection, StartError};
 use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
 use roundtable_core::hidden::Hidden;
+use roundtable_core::id::SwarmId;
 use roundtable_net::{Ticket, canonical};
 
 /// Log in to a remote swarm, or list and switch swarms
@@ -36,11 +37,18 @@ Examples:
   roundtable login --use staging     make one of them the current one
 
 Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
-becomes the current swarm, unless the current swarm has a service, a running node or data on this machine. If the \
+becomes the current swarm. If the current swarm has a service, a running node or data on this machine, `login` fails \
+unless you give --switch or --save-only. If the \
 inviting machine is in another network, also give the address that `invite` shows: --server 192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,
+    /// Switch all commands of this account to the new login, even if the current swarm has a node here
+    #[arg(long, requires = "code")]
+    switch: bool,
+    /// Only save the login, for commands that name its swarm with --swarm
+    #[arg(long, requires = "code", conflicts_with = "switch")]
+    save_only: bool,
     /// Make a swarm the current one, by its name or the beginning of its id
     #[arg(long = "use", value_name = "SWARM", conflicts_with_all = ["code", "forget"])]
     choose: Option<String>,
@@ -53,7 +61,20 @@ pub(crate) struct Login {
 impl Command for Login {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         match (self.code, self.choose, self.forget) {
-            (Some(code), ..) => remember(&log_in(code, target).await?, target, output),
+            (Some(code), ..) => {
+                let is_decided = self.switch || self.save_only;
+                let check = |swarm| if is_decided { Ok(()) } else { check_switch(swarm, target) };
+                let ticket = log_in(code, target, check).await?;
+                let text = if self.save_only {
+                    save(&ticket, target)?
+                } else {
+                    remember(&ticket, self.switch, target)?
+                };
+                Ok(output.answer(
+                    || format!("logged in: {text}"),
+                    || EventJson::LoggedIn { name: &ticket.name, swarm: id(&ticket) }.json(),
+                )?)
+            }
             (_, Some(text), _) => switch(&text, target, output),
             (.., Some(text)) => forget(text.as_deref(), target, output),
             _ => {
@@ -73,19 +94,75 @@ fn not_saved(error: impl std::fmt::Display) -> Failure {
     Failure::other(format!("not saved: {}: {error}", state::directory().unwrap_or_default().display()))
 }
 
-/// Saves a login. Its swarm becomes the current one, unless that has a service, a running node or data here.
-fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Failure> {
+/// Fails if a login to this swarm would leave commands with the current one. A script that has inherited its swarm switches
+/// alone, without the account.
+fn check_switch(swarm: Option<SwarmId>, target: &Target) -> Result<(), Failure> {
+    let known = target.known();
+    let stays = |current: &&Swarm| !current.is_vacant() && (swarm.is_none() || current.id != swarm);
+    let Some(current) = known.current().filter(stays).filter(|_| !target.has_parent(&known)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "not logged in: the current swarm {} has a node, a service or data on this account, so other scripts may rely on \
+         it. Repeat the command with --switch to move all commands of this account to the new login, or with \
+         --save-only to use the login only with --swarm.{}",
+        current.described(),
+        if swarm.is_none() { " The code is still good." } else { "" }
+    );
+    Err(Failure::new(Code::Usage, message))
+}
+
+/// Lets the next commands use a swarm, which `save` makes the current one. Takes that back if variables would lead them to
+/// another swarm.
+fn switch_to(
+    swarm: &Swarm,
+    target: &Target,
+    save: impl FnOnce(&Known) -> std::io::Result<()>,
+) -> Result<String, Failure> {
+    let known = target.known();
+    save(&known).and_then(|()| inherited::note_own_login(&swarm.name, swarm.id)).map_err(not_saved)?;
+    let is_other = |choice: &Choice| match (choice.reached(), swarm.id) {
+        (Some(reached), Some(id)) => reached != id,
+        _ => choice.name != swarm.name,
+    };
+    // Without any choice, the next command fails, which is safe.
+    let Some(choice) = target.without_options().choose().ok().map(|it| it.0).filter(is_other) else {
+        return Ok(format!("commands use the swarm {} from now on", swarm.described()));
+    };
+    known.take_back().map_err(not_saved)?;
+    let message = format!(
+        "not switched: ROUNDTABLE_SWARM or ROUNDTABLE_SERVER leads commands to the swarm `{}`. Unset both, and run {}.",
+        choice.name,
+        known.how_to_use(swarm)
+    );
+    Err(Failure::new(Code::Usage, message))
+}
+
+/// The entry of a login that has just been saved.
+fn entry_of(ticket: &Ticket, known: &Known) -> Result<Swarm, Failure> {
+    ticket.swarm.and_then(|id| known.with_id(id)).cloned().ok_or_else(|| not_saved("the login is gone"))
+}
+
+/// Saves a login without switching to it. Returns what to tell the user.
+fn save(ticket: &Ticket, target: &Target) -> Result<String, Failure> {
+    logins()?.set_aside(ticket).map_err(not_saved)?;
+    let known = target.known();
+    let ours = entry_of(ticket, &known)?;
+    Ok(format!(
+        "commands with --swarm {} use the swarm {}",
+        quoted(&known.option_for(&ours)),
+        ours.described()
+    ))
+}
+
+/// Saves a login, and switches to it. `is_chosen`: as with `login --use`. Returns what to tell the user.
+fn remember(ticket: &Ticket, is_chosen: bool, target: &Target) -> Result<String, Failure> {
     target.known().pin();
     logins()?.make_current(ticket).map_err(not_saved)?;
-    let known = target.known();
-    let ours = ticket.swarm.and_then(|id| known.with_id(id)).ok_or_else(|| not_saved("the login is gone"))?;
-    let other = known.arrive(ours, Arrival::Request).map_err(not_saved)?;
-    inherited::note_own_login(&ours.name, ours.id).map_err(not_saved)?;
-    let text = match other.filter(|_| inherited::own_login().is_none()) {
-        Some(advice) => format!("logged in, but {advice}"),
-        None => format!("logged in: commands use the swarm {} from now on", ours.described()),
-    };
-    Ok(output.answer(|| text, || EventJson::LoggedIn { name: &ticket.name, swarm: id(ticket) }.json())?)
+    let ours = &entry_of(ticket, &target.known())?;
+    switch_to(ours, target, |known| {
+        if is_chosen { known.choose(ours) } else { known.arrive(ours, Arrival::Request).map(drop) }
+    })
 }
 
 fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
@@ -95,14 +172,9 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
     if let Some(login) = &swarm.login {
         logins()?.make_current(login).map_err(not_saved)?;
     }
-    target.known().choose(&swarm).map_err(not_saved)?;
-    inherited::note_own_login(&swarm.name, swarm.id).map_err(not_saved)?;
-    note_variables(target);
+    let text = switch_to(&swarm, target, |known| known.choose(&swarm))?;
     let id = swarm.id.map_or_default(|id| id.to_string());
-    Ok(output.answer(
-        || format!("commands use the swarm {} from now on", swarm.described()),
-        || EventJson::LoggedIn { name: &swarm.name, swarm: id }.json(),
-    )?)
+    Ok(output.answer(|| text, || EventJson::LoggedIn { name: &swarm.name, swarm: id }.json())?)
 }
 
 fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Failure> {
@@ -199,11 +271,20 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
     Ok(output.answer(|| table.render(output), || json!(listed))?)
 }
 
-/// Exchanges a code or a ticket for the ticket of a login.
-async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure> {
+/// Exchanges a code or a ticket for the ticket of a login. `check` may refuse the swarm. It gets `None` before a code is
+/// used up, because a code doesn't say what its swarm is.
+async fn log_in(
+    code: Hidden<String>,
+    target: &Target,
+    check: impl Fn(Option<SwarmId>) -> Result<(), Failure>,
+) -> Result<Ticket, Failure> {
     let mut typed = vec![code];
     typed.extend(target.server.iter().cloned());
-    let found = redeemed(given(&typed)?, Guest::Login).await?;
+    let typed = given(&typed)?;
+    if has_code(&typed) {
+        check(None)?;
+    }
+    let found = redeemed(typed, Guest::Login).await?;
     let ticket = found.iter().find(|Hidden(text)| Ticket::looks_like(text));
     let Some(Hidden(ticket)) = ticket else {
         let other = || Failure::new(Code::Usage, "give the code that `roundtable invite` shows, or a ticket");
@@ -225,6 +306,7 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
     })?;
     let client = connection.client().with_deadline(target.timeout);
     let view = client.view().await?;
+    check(Some(view.swarm))?;
     if ticket.rights == Rights::Member && ticket.secret.is_some() {
         // A ticket of its own outlasts a new secret, and can be revoked alone.
         let own = client.issue_ticket(Rights::Admin, login_note()).await.map_err(access::failure)?.ticket;

@@ -92,6 +92,20 @@ impl Restore {
         Self { file, take_over: false, tickets, ignore_time_off: false, locks: LockDelay::default() }
     }
 
+    /// Restores a backup into a sandbox, and fails unless it is whole. No earlier holder of a lock can reach that swarm.
+    pub(crate) async fn drill(file: PathBuf, client: &Client) -> Result<Restored, Failure> {
+        let restore = Self { locks: LockDelay { skip_lock_delay: true }, ..Self::new(file, false) };
+        let restored = restore.restore(restore.open().await?, RestoreMode::Checked, client).await?;
+        if restored.summary.missing.is_empty() {
+            return Ok(restored);
+        }
+        let missing = counted(restored.summary.missing.len(), "partition");
+        Err(Failure::other(format!(
+            "the command was not run: {} lacks {missing}. Make a new backup while the swarm has a quorum.",
+            restore.file.display()
+        )))
+    }
+
     /// The same with or without `--ignore-time-off`.
     pub(crate) fn ignoring_time_off(self, ignore_time_off: bool) -> Self {
         Self { ignore_time_off, ..self }
@@ -270,12 +284,12 @@ impl From<RestoreError> for Failure {
                  `export --from` and `import`."
             ),
             RestoreError::SameNameAndSecret => format!(
-                "not restored: {error}.\nFor a drill, give the copy another name: `roundtable up --swarm NAME --restore FILE`. \
+                "not restored: {error}.\nFor a drill, run `roundtable sandbox --restore FILE`. \
                  If that swarm is lost, and this one is to get its clients, give --take-over."
             ),
             RestoreError::OriginalServes => format!(
                 "not restored: {error}.\nTo replace it, first stop its nodes. For a drill, run \
-                 `roundtable up --swarm NAME --restore FILE` with another name, and without --take-over."
+                 `roundtable sandbox --restore FILE`."
             ),
             RestoreError::Interrupted { error: cause, .. } => {
                 let advice = if matches!(**cause, RestoreError::Store(Error::Split)) {

@@ -81,6 +81,11 @@ impl Command for Service {
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        if roundtable_core::sandbox::Sandbox::current().is_some() {
+            let message =
+                "nothing was changed: a sandbox has no services. Run this command outside the sandbox.";
+            return Err(Failure::new(Code::Usage, message));
+        }
         Manager::check_systemd()?;
         let manager = Manager::of_this_user();
         let installs = matches!(self.action, Action::Install(_));

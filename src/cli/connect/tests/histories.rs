@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::{Arrival, Asked, Known, Saved, choose, id, machine};
+use super::{Arrival, Asked, Known, Saved, Succession, arrival, choose, id, machine};
 use crate::commands::nodes::up::Up;
 use crate::commands::nodes::up::plan::{MeantSwarm, Purpose};
 use crate::commands::parsed;
@@ -116,7 +116,7 @@ impl Machine {
                 ..node(&meant.swarm.name, running.map_or(number, |it| it.number))
             },
         };
-        self.add(node, Arrival::Node { replaces });
+        self.add(node, arrival(replaces, Succession::IfLocal));
     }
 
     fn stop_trials(&mut self) {
@@ -142,7 +142,7 @@ impl Machine {
             }
             (Step::Reboot, Some(at)) => {
                 let service = self.nodes.remove(at);
-                self.add(service, Arrival::Node { replaces: None });
+                self.add(service, arrival(None, Succession::Never));
             }
             (Step::Login(name), _) => {
                 write!(self.logins, " login={name}:{number}").unwrap();

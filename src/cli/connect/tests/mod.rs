@@ -5,8 +5,8 @@
 mod histories;
 
 use super::choice::{Asked, Source, choose};
-use super::current::Arrival;
-use super::known::Known;
+use super::current::{Arrival, Succession};
+use super::known::{Known, Swarm};
 use super::logins::Logins;
 use super::saved::Saved;
 use crate::systemd::{End, Record};
@@ -33,12 +33,15 @@ fn machine(words: &str) -> Known {
     let (mut nodes, mut directories, mut services) = (Vec::new(), Vec::new(), Vec::new());
     let (mut logins, mut saved) = (Logins::default(), None);
     let mut apart = None;
+    // The swarms that have come after `login --use`.
+    let mut later = Vec::new();
     for (index, (kind, swarm)) in (0..).zip(words.split_whitespace().map(|it| it.split_once('=').unwrap())) {
         let ticket = ticket(swarm);
         let (name, swarm) = (ticket.name.clone(), ticket.swarm);
         let secret = ticket.secret.as_ref().map(|secret| Hidden(secret.to_text()));
+        later.extend((kind == "later-node").then_some(swarm));
         match kind {
-            "node" | "joined-node" | "app" => nodes.push(Registration {
+            "node" | "later-node" | "joined-node" | "app" => nodes.push(Registration {
                 swarm: name,
                 node: NodeId::from_public_key([index; 32]).to_string(),
                 addresses: ticket.addresses,
@@ -68,15 +71,33 @@ fn machine(words: &str) -> Known {
                 services.push(Record { directory, name, swarm, secret, end, ..Record::default() });
             }
             "login" => logins.others.extend(logins.current.replace(ticket)),
+            "aside-login" => {
+                logins.aside.extend(swarm);
+                logins.others.push(ticket);
+            }
             "older-login" => logins.others.push(ticket),
-            "older-choice" => logins.older_choice = Some(Saved { name, swarm, is_fixed: false }),
+            "older-choice" => logins.older_choice = Some(Saved { name, swarm, ..Saved::default() }),
             "apart" => apart = Some("test".into()),
-            "saved" | "fixed" => saved = Some(Saved { name, swarm, is_fixed: kind == "fixed" }),
-            "saved-name" => saved = Some(Saved { name, swarm: None, is_fixed: false }),
+            "saved" | "older-fixed" => {
+                saved = Some(Saved { name, swarm, is_fixed: kind == "older-fixed", ..Saved::default() });
+            }
+            "fixed" => {
+                let chosen_over = Some(Vec::new());
+                saved = Some(Saved { name, swarm, is_fixed: true, chosen_over, is_on_network: None });
+            }
+            "saved-local" | "saved-lan" => {
+                let is_on_network = Some(kind == "saved-lan");
+                saved = Some(Saved { name, swarm, is_on_network, ..Saved::default() });
+            }
+            "saved-name" => saved = Some(Saved { name, ..Saved::default() }),
             _ => panic!("{kind}"),
         }
     }
-    Known::of(nodes, directories, services, &logins, saved, apart)
+    let mut known = Known::of(nodes, directories, services, &logins, saved, apart);
+    if let Some(Saved { chosen_over: Some(keys), .. }) = &mut known.saved {
+        keys.extend(known.swarms.iter().map(Swarm::key).filter(|key| !later.contains(key)));
+    }
+    known
 }
 
 /// `--` begins an option, `$` a variable, and `^` what the parent has passed on.
@@ -110,6 +131,7 @@ fn outcome(known: &str, words: &str) -> String {
         Ok(choice) => choice,
         Err(failure) => return format!("exit {}", failure.code.number()),
     };
+    let id = choice.reached();
     let way = match (choice.servers.0.is_empty(), &choice.login) {
         (false, None) => "server",
         (false, Some(_)) => "server with login",
@@ -117,7 +139,6 @@ fn outcome(known: &str, words: &str) -> String {
         (true, None) if choice.swarm.is_some_and(|swarm| !swarm.nodes.is_empty()) => "node",
         (true, None) => "down",
     };
-    let id = choice.id.or(choice.login.and_then(|login| login.swarm));
     format!("{}{} {way}", choice.name, id.map_or_default(|id| format!(":{}", id.0 >> 124)))
 }
 
@@ -154,8 +175,7 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("data=default:1 node=default:1 node=default:2", "", "exit 2"),
     ("data=default:1 node=default:2", "$swarm=default", "exit 2"),
     ("saved=default:1 node=default:2 data=default:2", "", "exit 2"),
-    ("saved=test:1 node=test:2 data=test:2", "--swarm=test", "test:2 node"),
-    ("fixed=test:1 node=test:2 data=test:2", "--swarm=test", "test:2 node"),
+    ("saved=test:1 node=test:2", "--swarm=test", "exit 2"),
     ("saved=test:1 data=test:1 node=test:2 data=test:2", "--swarm=test", "exit 2"),
     ("node=default:1 login=shop:2 saved=shop:2", "", "exit 2"),
     ("node=default:1 service=shop:2 saved=shop:2", "", "exit 2"),
@@ -168,6 +188,19 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("data=default:1 node=default:2", "$secret=default:1", "default:1 down"),
     ("data=default:1 node=default:2", "$secret=default:2", "default:2 node"),
     ("data=default:1 node=default:2", "$secret=default:3", "exit 2"),
+    // A login that was only saved needs its name.
+    ("aside-login=shop:1", "", "default down"),
+    ("aside-login=shop:1", "--swarm=shop", "shop:1 login"),
+    ("aside-login=default:1 node=default:2", "", "default:2 node"),
+    ("aside-login=default:1 saved-name=default:2", "", "default down"),
+    // The user can't have meant a swarm that came later.
+    ("login=default:1 fixed=default:1 later-node=default:2", "", "exit 2"),
+    ("login=shop:1 fixed=shop:1 node=default:2 later-node=default:3", "", "exit 2"),
+    ("login=shop:1 fixed=shop:1 later-node=shop:2", "--swarm=shop", "exit 2"),
+    ("login=shop:1 fixed=shop:1 later-node=test:2", "", "shop:1 login"),
+    ("login=default:1 fixed=default:1 later-node=default:2", "^here=default:1", "default:1 login"),
+    ("login=shop:1 older-fixed=shop:1 node=default:2 data=default:2", "", "shop:1 login"),
+    ("login=shop:1 older-fixed=shop:1 node=default:2", "", "exit 2"),
     // A separate runtime directory has none of the account's swarms.
     ("apart=default:0 data=default:1 login=shop:2 node=default:3", "", "default:3 node"),
     ("apart=default:0 data=default:1 node=default:3", "--swarm=default", "default:3 node"),
@@ -251,16 +284,56 @@ fn a_saved_choice_holds_whatever_else_is_known_or_runs() {
     }
 }
 
+fn arrival(replaces: Option<SwarmId>, succession: Succession) -> Arrival {
+    Arrival::Node { replaces, succession }
+}
+
+#[test]
+fn a_node_in_memory_joins_a_swarm_on_disk_only_if_it_is_told_to() {
+    use crate::commands::nodes::up::Up;
+    use crate::commands::nodes::up::plan::{Facts, MeantSwarm, StartPlan};
+    const RUNS: &str = "node=default:1 data=default:1";
+    for (known, line, secret, is_refused) in [
+        (RUNS, "--in-memory", None, true),
+        (RUNS, "--in-memory", Some("default:1"), true),
+        ("service=default:1", "--in-memory", None, true),
+        ("apart=default:0 data=default:1", "--in-memory --lan", Some("default:1"), true),
+        ("apart=default:0 data=default:1", "--in-memory", Some("default:1"), false),
+        (RUNS, "--in-memory", Some("default:2"), false),
+        (RUNS, "--in-memory --lan --open", None, false),
+        (RUNS, "--in-memory --weight 0", None, false),
+        (RUNS, "--in-memory --join 127.0.0.1:7400", None, false),
+        (RUNS, "", None, false),
+        ("node=default:1 memory-service=default:1", "--in-memory", None, false),
+        ("node=shop:1 data=shop:1", "--in-memory", None, false),
+    ] {
+        let up = crate::commands::parsed::<Up>(line).unwrap();
+        let meant = MeantSwarm { swarm: Swarm::named("default"), ..MeantSwarm::default() };
+        let secret = secret.and_then(|swarm| ticket(swarm).secret);
+        let plan =
+            StartPlan::as_asked(&up, &Facts { meant, secret, join: up.join.clone(), ..Facts::default() });
+        assert_eq!(plan.unwrap().check_in_memory(&machine(known)).is_err(), is_refused, "{known}: {line}");
+    }
+}
+
 #[test]
 fn the_current_swarm_changes_only_on_request() {
-    let node = Arrival::Node { replaces: None };
+    let node = arrival(None, Succession::IfLocal);
+    let replacing = arrival(Some(id(1)), Succession::Never);
+    let [resumed, requested] = [Succession::Never, Succession::Always].map(|it| arrival(None, it));
     for (known, arrival, current) in [
         ("node=default:9", node, None),
         ("node=default:9 data=default:9", node, Some(9)),
         ("saved=shop:1 node=default:9 data=default:9", node, Some(1)),
         ("saved=default:1 login=default:1 joined-node=default:9 data=default:9", node, Some(1)),
-        ("saved=default:1 node=default:9 data=default:9", Arrival::Node { replaces: Some(id(1)) }, Some(9)),
-        ("saved=shop:2 node=default:9 data=default:9", Arrival::Node { replaces: Some(id(1)) }, Some(2)),
+        ("saved=default:1 node=default:9 data=default:9", replacing, Some(9)),
+        ("saved=shop:2 node=default:9 data=default:9", replacing, Some(2)),
+        ("saved-local=test:1 node=default:9 data=default:9", node, Some(9)),
+        ("saved-local=default:1 node=default:9", requested, Some(1)),
+        ("saved-local=default:1 node=shop:9 data=shop:9", resumed, Some(1)),
+        ("saved-local=default:1 data=default:1 node=shop:9 data=shop:9", requested, Some(1)),
+        ("saved-lan=default:1 node=default:9 data=default:9", node, Some(1)),
+        ("saved-lan=default:1 node=default:9 data=default:9", requested, Some(9)),
         ("saved-name=default:9 node=default:9 data=default:9", node, Some(9)),
         ("login=shop:9", Arrival::Request, Some(9)),
         ("fixed=default:1 login=default:1 login=shop:9", Arrival::Request, Some(9)),

@@ -1,6 +1,6 @@
 //! This machine, its user and its service manager.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
@@ -18,6 +18,11 @@ const SEND_LIMIT: Duration = Duration::from_secs(1);
 /// Runs the whole program. Here the first thread has enough stack for that.
 pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
     program()
+}
+
+/// The user's shell.
+pub(crate) fn shell() -> OsString {
+    std::env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into())
 }
 
 pub(crate) fn host_name() -> Option<String> {

@@ -1,6 +1,6 @@
 //! This machine and its user.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::process::Command;
 
@@ -16,6 +16,11 @@ pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
         let ended = thread.expect("a new process can start a thread").join();
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
+}
+
+/// The user's shell.
+pub(crate) fn shell() -> OsString {
+    std::env::var_os("COMSPEC").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "cmd.exe".into())
 }
 
 /// In small letters, as hosts usually have it.

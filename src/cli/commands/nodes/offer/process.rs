@@ -19,7 +19,17 @@ use roundtable_node::internal::Launcher;
 use roundtable_wire::{CommandCall, CommandEnd, Site, WorkError};
 
 /// The variables that a command inherits, beside those that begin with `LC_`. Any other may hold a secret.
-const INHERITED: [&str; 8] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR"];
+const INHERITED: [&str; 9] = [
+    "PATH",
+    "HOME",
+    "USER",
+    "LOGNAME",
+    "LANG",
+    "TZ",
+    "TMPDIR",
+    "XDG_RUNTIME_DIR",
+    roundtable_core::sandbox::VARIABLE,
+];
 /// Bytes at the end of standard error that become a part of an error.
 const ERROR_BYTES: usize = 900;
 

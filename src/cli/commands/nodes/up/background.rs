@@ -14,7 +14,7 @@ use super::nearby::OtherSwarms;
 use super::plan::{MeantSwarm, Starter};
 use crate::connect::{SECRET_VARIABLE, Target, secret};
 use crate::local::signals::Signals;
-use crate::local::state;
+use crate::local::{BACKGROUND_VARIABLE, is_in_background, state};
 use crate::os::{self, Detached, Log};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -24,8 +24,6 @@ use roundtable_core::id::NodeId;
 use roundtable_core::private;
 use roundtable_node::Node;
 
-/// Set for the node's process.
-const VARIABLE: &str = "ROUNDTABLE_STARTED_IN_BACKGROUND";
 /// Pause between two looks at the log.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer log is emptied at the next start.
@@ -55,7 +53,8 @@ pub(crate) async fn start(
     command
         .args(up.line(&plan, plan.data_dir.as_deref())?)
         .args(plan.new.then_some("--new"))
-        .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (VARIABLE, "1")])
+        .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (BACKGROUND_VARIABLE, "1")])
+        .env_remove(SECRET_VARIABLE)
         .envs(secret(target)?.map(|secret| (SECRET_VARIABLE, secret.to_text())))
         .env_remove("ROUNDTABLE_SECRET_FILE");
     let mut node = Detached::start(command, log).await.map_err(failure)?;
@@ -123,7 +122,7 @@ fn show(lines: &mut BufReader<File>) -> io::Result<()> {
 
 /// In the node's process: leaves the session, so that the end of the terminal doesn't end the node.
 pub(crate) fn leave_terminal() -> io::Result<()> {
-    if std::env::var_os(VARIABLE).is_some() {
+    if is_in_background() {
         os::leave_terminal()?;
     }
     Ok(())
@@ -131,7 +130,7 @@ pub(crate) fn leave_terminal() -> io::Result<()> {
 
 /// In the node's process: tells `up --background` when the node is ready.
 pub(crate) async fn report_ready(node: &Node) {
-    if std::env::var_os(VARIABLE).is_some() && node.ready().await.is_some() {
+    if is_in_background() && node.ready().await.is_some() {
         // It may have been killed meanwhile.
         drop(
             os::duplicate(io::stdin())

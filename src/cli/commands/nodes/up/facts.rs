@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use super::Up;
-use super::nearby::OtherSwarms;
+use super::nearby::{IfNearby, OtherSwarms};
 use super::plan::{Facts, MeantSwarm, Neighbour, StartPlan, Starter};
 use crate::connect::code::{has_code, redeemed};
 use crate::connect::search::Guest;
 use crate::connect::{Target, secret};
 use crate::local::directories::{Candidates, DirectoryRequest};
+use crate::local::is_in_background;
 use crate::local::settings::how_to_start;
 use crate::options::given::given;
 use crate::output::advice::SwarmOptions;
@@ -16,6 +17,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use crate::systemd::Record;
 use roundtable_client::StartError;
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::data_dir::DataError;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_net::rendezvous::{Rendezvous, running_here, swarms_here};
@@ -44,6 +46,9 @@ impl Up {
         facts.is_by_code = has_code(&facts.join);
         facts.join = redeemed(facts.join, Guest::Node).await?;
         if matches!(facts.starter, Starter::User) {
+            if !is_checked_already() {
+                StartPlan::as_asked(self, &facts)?.check_in_memory(&target.known())?;
+            }
             let is_beside = |service: &Record| service.end.is_none() && !service.is_run_by_older_unit();
             let service = Record::find(&target.swarm, target.runtime_dir.as_deref())?.filter(is_beside);
             // `--new` must not set the data of any service aside.
@@ -57,7 +62,7 @@ impl Up {
             if self.expect.is_some_and(|nodes| nodes.get() > 1) {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
-            let join = others.choose(&target.swarm, output).await?;
+            let join = others.choose(&target.swarm, self.if_nearby(&facts.starter), output).await?;
             facts.is_by_code = !join.is_empty();
             facts.is_alone = join.is_empty();
             facts.join.extend(join);
@@ -89,6 +94,17 @@ impl Up {
         check_directory(path)
     }
 
+    /// What the node does if it finds a swarm of its name with another secret.
+    fn if_nearby(&self, starter: &Starter) -> IfNearby {
+        match starter {
+            _ if self.expect.is_some() || is_checked_already() => IfNearby::Create,
+            // `service install` has decided that.
+            Starter::Service { record, .. } if record.unit.is_some() => IfNearby::Create,
+            Starter::Install { is_new: true, .. } => IfNearby::AskOrCreate,
+            _ => IfNearby::AskOrFail,
+        }
+    }
+
     /// Whether the node will be the first one of a new swarm with a secret that no other machine knows.
     fn begins_alone(&self, plan: &StartPlan, target: &Target) -> Result<bool, Failure> {
         let may_create = !plan.only_joins && plan.join.is_empty() && self.backup.restore.is_none();
@@ -99,9 +115,16 @@ impl Up {
             && !plan.open
             && !self.no_mdns
             && plan.is_new(target)?
+            && !plan.has_left(target)?
             && running_here(directory, swarm).is_empty()
             && swarms_here(directory, swarm).is_empty())
     }
+}
+
+/// Whether the user has made all decisions for this process before: in `up --background`, or by installing a unit that
+/// doesn't name its record.
+fn is_checked_already() -> bool {
+    is_in_background() || Record::of_this_machine().0.iter().any(Record::is_run_by_older_unit)
 }
 
 /// The user may repeat yesterday's command, and the search for its code would take long.
@@ -151,6 +174,17 @@ impl StartPlan {
             Some(path) => !path.exists() || has_nothing(path),
             None if self.in_memory || self.new => true,
             None => Candidates::open(&self.request(target))?.is_new(),
+        })
+    }
+
+    /// Whether the node's directory has left the swarm that the options mean, so that the node waits for that swarm.
+    fn has_left(&self, target: &Target) -> Result<bool, Failure> {
+        let is_meant =
+            |node: DataDirInfo| [DEFAULT_SWARM, &node.swarm_name].contains(&&*target.swarm) && node.has_left;
+        Ok(match &self.data_dir {
+            _ if self.begins_anew => false,
+            Some(path) => DataDirInfo::read(path).is_ok_and(is_meant),
+            None => !self.in_memory && Candidates::open(&self.request(target))?.has_left(),
         })
     }
 

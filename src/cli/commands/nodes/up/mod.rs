@@ -72,7 +72,9 @@ with that data, in the same swarm and on the same addresses and ports, with the 
 permanently, use `roundtable leave`.{AS_SERVICE}
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then stops it; a second Ctrl-C stops it immediately \
-    (exit code 130)."))]
+    (exit code 130).
+
+For a test or a restore drill, use `roundtable sandbox`, which gives a command a temporary swarm."))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag that people type")]
 pub(crate) struct Up {
     // First: clap takes the values of the other fields out of the matches.
@@ -89,7 +91,8 @@ pub(crate) struct Up {
     )]
     pub(crate) join: Vec<Hidden<String>>,
     /// With --lan or --join: create a swarm only when N new nodes have found each other. Choose more than half of your
-    /// nodes, so that they create only one swarm. The default is 2 if you give the node a secret, and otherwise 1
+    /// nodes, so that they create only one swarm. The default is 2 if you give the node a secret, and otherwise 1.
+    /// Give 1 to create a swarm even if one of this name runs nearby with another secret
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
     expect: Option<NonZeroUsize>,
     /// The node's name, which commands show and accept; by default the host name
@@ -123,7 +126,8 @@ pub(crate) struct Up {
     /// Keep the data in this directory instead of under the user's state directory
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Keep nothing on disk, for a cache or a test: data is lost when the last node stops
+    /// Keep nothing on disk, as for a cache: data is lost when the last node stops. To join a swarm that has a data
+    /// directory on this account, also give --weight or --join
     #[arg(long, env = "ROUNDTABLE_IN_MEMORY", hide_env_values = true)]
     pub(crate) in_memory: bool,
     /// Start without the data of earlier nodes: their directories are renamed, not deleted
@@ -193,7 +197,7 @@ fn parse_announced(text: &str) -> Result<String, AddressError> {
     canonical(text).map(|_| text.to_owned())
 }
 
-fn parse_memory_limit(text: &str) -> Result<u64, String> {
+pub(super) fn parse_memory_limit(text: &str) -> Result<u64, String> {
     let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
     if bytes < MIN_MEMORY_LIMIT {
         return Err(format!("a node needs at least {} MiB", MIN_MEMORY_LIMIT >> 20));
@@ -249,7 +253,7 @@ impl Command for Up {
         {
             return Err(format!(
                 "not started: nothing is mounted at {0}, so a restart of the container would lose the node's data. Give \
-                 `docker run` a volume, as with `-v roundtable:{0}`. For a cache or a test, give `up` --in-memory.",
+                 `docker run` a volume, as with `-v roundtable:{0}`. For a cache or a trial, give `up` --in-memory.",
                 volume.display()
             ));
         }

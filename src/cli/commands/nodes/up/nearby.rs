@@ -40,6 +40,17 @@ const MAX_UNREACHED: usize = 3;
 /// An event about a node that refused this one, and the swarm of that node if it has the same name.
 type Refusal = (NodeEvent, Option<SwarmNearby>);
 
+/// What a new node does if a swarm of its name is nearby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfNearby {
+    /// The user has already decided on a separate swarm.
+    Create,
+    /// It asks at a terminal, and otherwise creates a separate swarm.
+    AskOrCreate,
+    /// It asks at a terminal, and otherwise fails: two machines with one start line would both grant each lock.
+    AskOrFail,
+}
+
 /// What the user knows of other swarms.
 #[derive(Default)]
 pub(crate) struct OtherSwarms {
@@ -61,6 +72,7 @@ impl OtherSwarms {
     pub(crate) async fn choose(
         &mut self,
         name: &str,
+        if_nearby: IfNearby,
         output: Output,
     ) -> Result<Vec<Hidden<String>>, Failure> {
         note(&format!("looking for a swarm `{name}` on this network ({:.1} s)", LOOK_WINDOW.as_secs_f64()));
@@ -75,12 +87,22 @@ impl OtherSwarms {
             }
             return Ok(Vec::new());
         };
-        if !(output.terminal && !output.json() && io::stdin().is_terminal()) {
+        let can_ask = output.terminal && !output.json() && io::stdin().is_terminal();
+        if if_nearby == IfNearby::Create || (if_nearby == IfNearby::AskOrCreate && !can_ask) {
             let advice = format!("{}. This node creates a separate swarm.", how_to_join(self.is_service));
             self.tell(name, &found, &advice, output)?;
             return Ok(Vec::new());
         }
         self.tell(name, &found, "run `roundtable invite` there.", output)?;
+        if !can_ask {
+            let message = format!(
+                "not started: this node would create a second swarm `{name}`, with its own keys and locks. To join the \
+                 one on {}, give --join with its code or ticket. For a separate swarm, give --swarm with another \
+                 name, or --expect 1 to keep this name.",
+                found.host
+            );
+            return Err(Failure::new(Exit::Usage, message));
+        }
         loop {
             match answer(&typed().await?) {
                 Answer::Create => return Ok(Vec::new()),

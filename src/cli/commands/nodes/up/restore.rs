@@ -16,7 +16,6 @@ use crate::output::render::{Output, note};
 use roundtable_client::backup::RestoreMode;
 use roundtable_client::report::json::merged;
 use roundtable_core::access::Secret;
-use roundtable_core::id::SwarmId;
 use roundtable_net::Ticket;
 use roundtable_net::rendezvous::{Rendezvous, running_here, secret_giver};
 use roundtable_node::{Node, Reach};
@@ -29,7 +28,7 @@ const UNREADABLE_BACKUP: u128 = 0;
 #[derive(Debug, Args)]
 pub(super) struct FromBackup {
     /// Create a swarm from this backup, and accept clients and other nodes once it is fully restored. A node that has
-    /// already restored a backup starts normally
+    /// already restored a backup starts normally. For a drill, use `sandbox --restore`
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_RESTORE", hide_env_values = true)]
     pub(super) restore: Option<PathBuf>,
     /// With --restore: replace the swarm that made the backup, using the same name and secret. Refused while the
@@ -57,7 +56,8 @@ impl Up {
         }
         if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && asked.is_new(target)? {
             return refused(
-                "a node of this swarm runs on this machine. Stop it first, or give --swarm with another name.",
+                "a node of this swarm runs on this machine. Stop it first, or give --swarm with another name. For a \
+                 drill, run `roundtable sandbox --restore FILE`.",
             );
         }
         Ok(())
@@ -73,14 +73,9 @@ impl FromBackup {
         self.take_over && self.restore.is_some()
     }
 
-    /// Refuses a new swarm that clients could take for the original of the backup. Returns the original if the node takes
-    /// over from it.
-    pub(super) async fn check_original(
-        &self,
-        plan: &StartPlan,
-        target: &Target,
-    ) -> Result<Option<SwarmId>, Failure> {
-        let Some(restore) = self.command() else { return Ok(None) };
+    /// Refuses a new swarm that clients could take for the original of the backup.
+    pub(super) async fn check_original(&self, plan: &StartPlan, target: &Target) -> Result<(), Failure> {
+        let Some(restore) = self.command() else { return Ok(()) };
         let original = restore.original().await?;
         // A node that waits on this machine passes its secret on.
         let here =
@@ -93,7 +88,7 @@ impl FromBackup {
         original
             .check(&Ticket::of_node(&target.swarm, None, secret.as_ref(), &[]), is_on_network, mode)
             .await?;
-        Ok(self.take_over.then_some(original.swarm))
+        Ok(())
     }
 
     /// The id that the file claims. It is verified only when the node listens, so that neighbours create no swarm meanwhile.
@@ -135,7 +130,8 @@ impl FromBackup {
             note(
                 "not restored: this node has completed a restore before, and continues with its own data. To restore \
                  the file, stop the node, and move its --data-dir away, or give --new instead of it. Leave --new \
-                 out of later starts, because it sets the usual directory aside each time.",
+                 out of later starts, because it sets the usual directory aside each time. For a drill, run \
+                 `roundtable sandbox --restore FILE`.",
             );
             return Ok(());
         }

@@ -87,6 +87,14 @@ impl NodeRun<'_> {
         if started.share.weight == Some(0) && node.swarm().is_none() && !self.plan.only_joins {
             note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
         }
+        if let Some(file) = node.departure_note() {
+            note(&format!(
+                "this node has left the swarm `{}`, so it creates no second one: it waits for a member, and joins as a \
+                 new node.\nTo begin a new swarm instead, stop the node, then {}.",
+                node.swarm_name(),
+                storage.how_to_forget(file)
+            ));
+        }
         let redis = redis.map(|listener| listener.serve(&client));
         if let Some(server) = &redis {
             introduce_redis(server, has_tls, output)?;

@@ -49,8 +49,6 @@ pub(super) struct NodeRun<'a> {
     pub(super) plan: &'a StartPlan,
     /// The service whose node this is.
     pub(super) service: Option<OwnService>,
-    /// The original of the backup with which the node takes over.
-    pub(super) taken_over: Option<SwarmId>,
     /// The swarm that the node has entered last.
     pub(super) entered: Cell<Option<SwarmId>>,
 }
@@ -72,7 +70,9 @@ pub(super) async fn run_node(
     plan.note.as_deref().inspect(|text| note(text));
     let backup = up.backup.id(plan, target).await?;
     let restores_anew = backup.is_some() && plan.is_new(target)?;
-    let taken_over = if restores_anew { up.backup.check_original(plan, target).await? } else { None };
+    if restores_anew {
+        up.backup.check_original(plan, target).await?;
+    }
     output.detach()?;
     let mut signals = Signals::new()?;
     if service.is_some() {
@@ -80,7 +80,7 @@ pub(super) async fn run_node(
         signals.ignore_hangup();
     }
 
-    let run = NodeRun { up, plan, service, taken_over, entered: Cell::new(None) };
+    let run = NodeRun { up, plan, service, entered: Cell::new(None) };
     let builder = backup.into_iter().fold(run.builder(target), NodeBuilder::restoring);
     let (mut started, storage) = match run.start(builder, target, &mut signals).await {
         Ok(started) => started,

@@ -43,6 +43,14 @@ impl Storage {
         }
     }
 
+    /// How to let the node create a swarm, although this `note` says that it has left one.
+    pub(super) fn how_to_forget(&self, note: &Path) -> String {
+        match self {
+            Self::Default { up, .. } => format!("run `{up} --new --expect 1`"),
+            _ => format!("delete {}, and start it with --expect 1", note.display()),
+        }
+    }
+
     /// What to do without a quorum; `None` if no node is missing. The steps that lose nothing come first.
     pub(super) fn advice(&self, cure: &Cure) -> Option<String> {
         let to_start = cure.to_start;

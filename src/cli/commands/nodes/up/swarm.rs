@@ -9,14 +9,16 @@ use super::as_service::OwnService;
 use super::plan::{MeantSwarm, Purpose};
 use super::start::NodeRun;
 use crate::connect::Target;
-use crate::connect::current::Arrival;
+use crate::connect::current::{Arrival, Succession};
 use crate::connect::known::{Known, Swarm};
 use crate::local::state;
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use roundtable_core::id::SwarmId;
+use roundtable_core::sandbox::Sandbox;
 use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_node::Node;
+use roundtable_node::internal::account::has_unreadable_directory;
 
 /// How long a node may take to register the swarm that it has entered. It fails if the runtime directory is full.
 const REGISTER_LIMIT: Duration = Duration::from_secs(2);
@@ -27,11 +29,13 @@ impl Up {
     pub(super) fn choose_swarm(&self, target: &Target) -> Result<MeantSwarm, Failure> {
         let known = target.known();
         let state = state::directory();
-        let meant = MeantSwarm::of(
+        let of_sandbox = Sandbox::current().filter(|_| self.join.is_empty()).map(|sandbox| sandbox.swarm());
+        let mut meant = MeantSwarm::of(
             &known,
-            target.given_swarm(),
+            target.given_swarm().or(of_sandbox.as_deref()),
             Purpose::Node { up: self, state: state.as_deref() },
         )?;
+        meant.on_disk = known.swarms.iter().filter(|it| it.is_on_disk).filter_map(|it| it.id).collect();
         target.adopt_swarm(&meant.swarm, &known);
         meant.note.as_deref().inspect(|text| note(text));
         known.pin();
@@ -56,7 +60,8 @@ impl NodeRun<'_> {
         if let Some(left) = left {
             known.dissolve(left);
         }
-        let arrival = Arrival::Node { replaces: left.or_else(|| self.replaced(&known)) };
+        let arrival =
+            Arrival::Node { replaces: left.or_else(|| self.set_aside()), succession: self.succession(id) };
         let ours = known.with_id(id).filter(|_| self.has_account());
         let news = ours.and_then(|ours| known.note_arrival(ours, arrival));
         if let Some(news) = news.filter(|_| self.service.is_none() && !self.plan.meant.is_by_id) {
@@ -65,12 +70,21 @@ impl NodeRun<'_> {
         self.aim(node, target);
     }
 
-    /// The swarm that the user has replaced by that of this node: by setting its data aside, or with `--take-over` when
-    /// nothing of it is left here.
-    fn replaced(&self, known: &Known) -> Option<SwarmId> {
-        let taken_over = self.taken_over.filter(|id| known.with_id(*id).is_some_and(Swarm::is_gone));
+    /// The current swarm, if `--new` has set its data aside.
+    fn set_aside(&self) -> Option<SwarmId> {
         let is_set_aside = |swarm: &&Swarm| self.plan.new && swarm.directories.iter().any(|it| !it.exists());
-        self.plan.meant.current.as_ref().filter(is_set_aside).map_or(taken_over, |swarm| swarm.id)
+        self.plan.meant.current.as_ref().filter(is_set_aside)?.id
+    }
+
+    /// Whether the swarm that the node has entered may replace a current swarm that is gone.
+    fn succession(&self, entered: SwarmId) -> Succession {
+        if self.plan.meant.on_disk.contains(&entered) || has_unreadable_directory() {
+            Succession::Never
+        } else if self.plan.begins_anew || !self.plan.join.is_empty() {
+            Succession::Always
+        } else {
+            Succession::IfLocal
+        }
     }
 
     /// The node has left its swarm, because a client has asked for that.

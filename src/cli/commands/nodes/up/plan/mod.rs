@@ -4,6 +4,7 @@
 //! who may connect to a node.
 
 mod beside;
+mod in_memory;
 mod swarm;
 #[cfg(test)]
 mod tests;

@@ -37,6 +37,8 @@ pub(crate) struct MeantSwarm {
     pub(crate) is_by_id: bool,
     /// The current swarm at that time.
     pub(crate) current: Option<Swarm>,
+    /// The swarms that had a data directory here at that time.
+    pub(crate) on_disk: Vec<SwarmId>,
     /// What the user must know of this choice.
     pub(crate) note: Option<String>,
 }
@@ -103,7 +105,7 @@ impl MeantSwarm {
         let id = swarm.id.filter(|_| is_certain && known.called(&swarm.name).len() > 1);
         let is_chosen = (is_by_id || current.as_ref() == Some(&swarm)) && known.called(&swarm.name).len() > 1;
         let secret = swarm.nodes.first().and_then(Registration::secret).filter(|_| is_chosen && !up.open);
-        Ok(Self { swarm, id, secret, is_by_id, current, note })
+        Ok(Self { swarm, id, secret, is_by_id, current, note, ..Self::default() })
     }
 }
 
