@@ -151,6 +151,8 @@ const WIDTH: usize = 80;
 
 /// A parsed command line.
 pub(super) struct Invocation {
+    /// The name of the command.
+    pub(super) name: &'static str,
     pub(super) target: Target,
     pub(super) format: Format,
     pub(super) log_format: Format,
@@ -194,6 +196,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         }
     })?;
     Ok(Invocation {
+        name: entry.name,
         target,
         format,
         log_format,

@@ -5,12 +5,15 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use tracing::level_filters::LevelFilter;
+
 use crate::args::{self, Invocation};
 use crate::output::exit::{Code, Failure, without_tickets};
 use crate::output::journal::{Priority, marked};
 use crate::output::queue::Stream;
 use crate::output::render::{Format, Output};
 use crate::{options, os, output, supervisor};
+use roundtable_core::access::AUDIT;
 
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
 const SHUTDOWN: Duration = Duration::from_millis(200);
@@ -55,7 +58,7 @@ fn hide_tickets(args: Vec<OsString>) -> io::Result<Vec<OsString>> {
 }
 
 fn run_command(args: Vec<OsString>) -> ExitCode {
-    let Invocation { target, format, log_format, threads, is_server, commits_input, advises, command } =
+    let Invocation { name, target, format, log_format, threads, is_server, commits_input, advises, command } =
         match args::parse(args) {
             Ok(invocation) => invocation,
             Err(rejected) => {
@@ -73,7 +76,12 @@ fn run_command(args: Vec<OsString>) -> ExitCode {
                 return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
             }
         };
-    output::log::start(output::log::usual(is_server), log_format);
+    let mut filter = output::log::usual(is_server);
+    if name == "sandbox" {
+        // What a test does to its own swarm is of no interest to an auditor, and would clutter the test's output.
+        filter = filter.with_target(AUDIT, LevelFilter::OFF);
+    }
+    output::log::start(filter, log_format);
     let runtime = match runtime(threads.unwrap_or_else(default_threads), commits_input) {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -160,10 +160,7 @@ impl Known {
             let replaced =
                 self.current().filter(|it| *it != ours && it.is_gone() && arrival != Arrival::Request);
             return Ok(replaced.map(|replaced| {
-                format!(
-                    "this is now the current swarm, because nothing is left here of {}",
-                    replaced.described()
-                )
+                format!("this is now the current swarm, in place of {}", replaced.described())
             }));
         };
         let unmounted = if current.is_gone() { ", whose disk may only be unmounted" } else { "" };

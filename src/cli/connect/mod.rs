@@ -211,8 +211,11 @@ fn builder(target: &Target, choice: &Choice) -> ConnectionBuilder {
 
 /// What to do if no node of the chosen swarm runs here.
 fn how_to_reach(choice: &Choice, known: &Known) -> String {
+    if choice.swarm.is_none() && Sandbox::current().is_some() {
+        return "A sandbox doesn't see the swarms of your account. Leave --swarm out to use its own."
+            .to_owned();
+    }
     let start = match &choice.swarm {
-        None if Sandbox::current().is_some() => "A sandbox doesn't see the swarms of your account".to_owned(),
         Some(Swarm { service: Some(service), .. }) => service.advice(),
         Some(Swarm { directories, .. }) if !directories.is_empty() => {
             format!("{} starts one", how_to_start(&directories[0]))

@@ -21,11 +21,3 @@ pub(crate) fn parse_name(text: &str) -> Result<String, NodeNameError> {
 pub(crate) fn host_name() -> Option<String> {
     parse_name(crate::os::host_name()?.split('.').next()?).ok()
 }
-
-/// Set for the node's process of `up --background`.
-pub(crate) const BACKGROUND_VARIABLE: &str = "ROUNDTABLE_STARTED_IN_BACKGROUND";
-
-/// Whether `up --background` has started this process. It has then made all decisions that need the user.
-pub(crate) fn is_in_background() -> bool {
-    std::env::var_os(BACKGROUND_VARIABLE).is_some()
-}

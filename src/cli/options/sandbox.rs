@@ -3,9 +3,10 @@
 //! `sandbox` removes them for its command. But a shell's profile or a `.env` file may set them again, so each command
 //! inside also ignores them.
 
+use std::ffi::OsString;
+
 use super::given::given;
-use crate::local::inherited::Variable;
-use crate::local::is_in_background;
+use super::variables::is_in_background;
 use crate::output::exit::{Code, Failure};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::sandbox::{Sandbox, VARIABLE};
@@ -33,8 +34,8 @@ const OF_ACCOUNT: [&str; 14] = [
     "ROUNDTABLE_HTTP",
 ];
 
-/// The changes to the environment of a sandbox's command.
-pub(crate) fn variables_for(sandbox: &Sandbox) -> Vec<Variable> {
+/// The changes to the environment of a sandbox's command. `None` removes a variable.
+pub(crate) fn variables_for(sandbox: &Sandbox) -> Vec<(&'static str, Option<OsString>)> {
     let removed = OF_ACCOUNT.into_iter().chain(OF_BACKGROUND).map(|name| (name, None));
     let set = [(VARIABLE, Some(sandbox.directory().into())), (SWARM, Some(sandbox.swarm().into()))];
     removed.chain(set).collect()

@@ -40,6 +40,13 @@ const OTHERS: &[&str] = &[
 ];
 /// Variables that have no effect beside another, which a unit may have set.
 const OVERRIDDEN: [(&str, &str); 2] = [("SECRET", "SECRET_FILE"), ("IN_MEMORY", "DATA_DIR")];
+/// Set for the node's process of `up --background`.
+pub(crate) const BACKGROUND_VARIABLE: &str = "ROUNDTABLE_STARTED_IN_BACKGROUND";
+
+/// Whether `up --background` has started this process. It has then made all decisions that need the user.
+pub(crate) fn is_in_background() -> bool {
+    std::env::var_os(BACKGROUND_VARIABLE).is_some()
+}
 
 /// Warns of variables that have no effect. Their values may be secrets.
 pub(crate) fn warn_of_ignored(definition: &Command) {

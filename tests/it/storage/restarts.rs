@@ -329,7 +329,7 @@ async fn stop_returns_when_the_node_has_stopped() {
     assert_eq!(machine.out("get greeting"), "hello");
 
     // A node without a data directory could not come back, so `stop` refuses.
-    let (mut fleeting, id) = up(&machine, "fleeting", "--in-memory", "joined").await;
+    let (mut fleeting, id) = up(&machine, "fleeting", "--in-memory --weight 0", "joined").await;
     for format in ["", " --format json"] {
         let (_, said) = machine.says(&format!("stop {id}{format}"), 1, "keeps its data in memory");
         assert!(said.contains("`roundtable leave "), "{said}");

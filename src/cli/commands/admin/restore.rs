@@ -199,7 +199,7 @@ impl Restore {
             .partly()
         })?;
         if summary.tickets == 0 {
-            note("the backup has no valid ticket. Only swarms of level 6 save theirs.");
+            note("the backup has no tickets of clients to restore. A swarm below level 6 didn't save them.");
         } else if !restored.has_same_secret {
             note(
                 "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and \

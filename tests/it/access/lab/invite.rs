@@ -222,7 +222,7 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
     lab.terminate(0);
     lab.up_with(0, &["--lan"]);
     lab.says(0, "back in the swarm");
-    lab.up(1, &["--lan"]);
+    lab.up(1, &["--lan", "--expect=1"]);
     let line = lab.says(1, "runs on 192.168.77.1 with another secret");
     assert!(
         line.contains("`roundtable invite` there") && line.contains("creates a separate swarm"),

@@ -110,8 +110,7 @@ fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
         swarms.push(lab.members(node).unwrap().swarm);
     }
     let blue = lab.cli(1, &["ticket"]).out;
-    let said = lab.cli(0, &["login", blue.trim()]);
-    assert!(swarms.iter().all(|swarm| said.out.contains(swarm)), "{said:?}");
+    assert!(lab.output_of(0, &["login", "--save-only", blue.trim()]).contains(&swarms[1]));
     lab.terminate(0);
     let said = lab.cli(0, &["put", "config", "of red"]);
     assert!(said.code == Some(6) && swarms.iter().all(|swarm| said.err.contains(swarm)), "{said:?}");

@@ -135,7 +135,7 @@ fn a_copy_gets_the_name_and_secret_only_if_it_takes_over_from_a_swarm_that_is_go
     let restore = r#"exec "$0" up --lan --no-mdns --data-dir copy --restore night.rtb --secret-file secret"#;
     let said = lab.try_script(1, restore);
     assert!(
-        said.code == Some(2) && said.err.contains("--take-over") && said.err.contains("--swarm"),
+        said.code == Some(2) && said.err.contains("--take-over") && said.err.contains("sandbox"),
         "{said:?}"
     );
     assert_eq!(lab.try_script(1, &format!("{restore} --take-over")).code, Some(4));

@@ -65,7 +65,7 @@ fn no_node_creates_the_swarm_of_a_stopped_one() {
     }
     lab.up_durable_with(0, &[]);
     lab.ready(0);
-    lab.up_ready(1, &[]);
+    lab.up_ready(1, &["--weight", "0"]);
     assert_eq!(lab.get(0, "greeting"), "hello");
 }
 
@@ -97,7 +97,7 @@ fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     }
     assert_eq!(lab.heard(WARNING), 2);
     lab.terminate(1);
-    lab.up(1, &[]);
+    lab.up(1, &["--weight", "0"]);
     lab.says(1, "joined the swarm");
     within(LIMIT, "commands reach the one swarm", || {
         (lab.cli(0, &["get", "new"]).code == Some(0)).then_some(())

@@ -17,9 +17,10 @@ use super::up::parse_memory_limit;
 use crate::commands::Command;
 use crate::commands::admin::restore::Restore;
 use crate::connect::{PARENT_VARIABLE, Target};
+use crate::local::inherited;
 use crate::local::signals::{Signals, interruptible};
-use crate::local::{BACKGROUND_VARIABLE, inherited};
 use crate::options::sandbox::variables_for;
+use crate::options::variables::BACKGROUND_VARIABLE;
 use crate::os::{self, words::ON_COMMANDS};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
@@ -50,7 +51,8 @@ Examples:
 
 The swarm runs in memory on this machine. Inside the command, `roundtable` and Rust clients use that swarm, and don't \
 see your nodes, data directories or logins. `roundtable` ignores variables that lead to other swarms, such as \
-ROUNDTABLE_SERVER. An option such as --server, or a ticket that a program is given, still leads where it says.
+ROUNDTABLE_SERVER. An option such as --server, or a ticket that a program is given, still leads where it says, and so \
+does a Redis client with the usual port.
 
 When the command exits, the processes that it left running are stopped, and the swarm is deleted. The exit code is that \
 of the command.{ON_COMMANDS}"))]
