@@ -47,8 +47,8 @@ const LONGEST_DIAL_MS: u64 = 2_000;
 const IN_REACH: Duration = Duration::from_secs(3);
 /// A client without a node loses all links this often, as after a pause.
 const LINKS_LAST: Duration = Duration::from_secs(15);
-/// A copy that is smaller than its original refuses writes until it hasn't heard from the original for three hellos.
-const ORIGINAL_FORGOTTEN: Duration = HELLO_INTERVAL.saturating_mul(4);
+/// One of the two swarms refuses writes until it hasn't heard from the other for three hellos.
+const RIVAL_FORGOTTEN: Duration = HELLO_INTERVAL.saturating_mul(4);
 
 const MEMBERS_STAY: &str = "members stay with their swarm";
 const CLIENTS_STAY: &str = "clients stay with their swarm";
@@ -376,13 +376,14 @@ impl Simulation {
     /// Destroys the original. A client of it that now reaches only the copy must go on there.
     fn lose_original(&mut self, original: &Side, copy: &Side) -> Result<(), Failure> {
         let (rpc, at) = (self.library.rpc(), original.members[0]);
-        self.cut(&[at], &copy.members);
+        self.cut(&original.members, &copy.members);
+        self.run_for(RIVAL_FORGOTTEN)?;
         let client = patient(&rpc.beside(Some(at)).client(&mut self.world.rng).0);
         let put = |client: Client| boxed(async move { client.put("last", "value").await.map_err(failed) });
         self.run_task(put(client.clone()))?;
         original.members.iter().for_each(|node| self.world.crash(*node, true));
         self.world.heal();
-        self.run_for(ORIGINAL_FORGOTTEN)?;
+        self.run_for(RIVAL_FORGOTTEN)?;
         self.run_task(put(client)).map(drop)
     }
 }
