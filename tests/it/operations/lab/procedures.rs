@@ -191,6 +191,7 @@ fn directories_that_were_set_aside_are_a_swarm_again() {
         let kept = lab.home(node).join("1.kept").display().to_string();
         lab.up_with(node, &[&FLAGS[..], &["--data-dir", &kept]].concat());
     }
+    FIVE.for_each(|node| lab.use_swarm_of(node));
     lab.settled();
     lab.assert_keys(0, "key");
 }
@@ -208,6 +209,7 @@ fn replicas_that_were_set_aside_are_a_swarm_again() {
             lab.script(0, &format!("set -e; cd data{node}; {steps}"));
         }
         lab.up_all_durable_with(FIVE, &FLAGS);
+        FIVE.for_each(|node| lab.use_swarm_of(node));
         lab.settled();
     };
     let switch = |from: &str, to: &str| {
