@@ -150,7 +150,7 @@ awk -v rows=$((megabytes * 10000)) 'BEGIN {
     for (row = 0; row < rows; row++) printf "n%09d;%07d,%02d;\"%075d\"\n", row, rand() * 1e7, rand() * 100, row
 }' >"$work/table.csv"
 expected=$(LC_ALL=C sort -S "$budget"M -T "$work" -t ';' -k 2,2 "$work/table.csv" | checksum)
-from_file "3 nodes, a table by its numbers" "$work/table.csv" --by 2 --numeric
+from_file "3 nodes, a table by its numbers" "$work/table.csv" --no-header --by 2 --numeric
 [ "$(number d "$used > 1.5 * $lines")" = 0 ] || fail "a table took $used s of CPU, lines $lines s"
 rm "$work/table.csv"
 stop_nodes

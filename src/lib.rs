@@ -234,8 +234,8 @@ pub mod keys {
     #[doc(inline)]
     pub use roundtable_client::{
         BulkError, CacheStats, Changes, Contents, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, Entries, Entry,
-        IntoBytes, IntoPair, KeyChange, Kind, LimitError, MAX_DEADLINE, MAX_KEY_BYTES, MAX_VALUE_BYTES,
-        ScanError, Update, Values, Version,
+        IntoBytes, IntoPair, KeyChange, KeyName, Kind, LimitError, MAX_DEADLINE, MAX_KEY_BYTES,
+        MAX_VALUE_BYTES, ScanError, Update, Values, Version,
     };
 }
 
@@ -318,8 +318,8 @@ pub mod nodes {
 pub mod tickets {
     #[doc(inline)]
     pub use roundtable_client::{
-        AccessChanged, Grant, Hidden, Invitation, InvitationState, Rights, Secret, SecretError, Ticket,
-        TicketError, TicketId,
+        AccessChanged, CodeError, Grant, Hidden, Invitation, InvitationState, RedeemError, Rights, Secret,
+        SecretError, Ticket, TicketError, TicketId,
     };
 }
 

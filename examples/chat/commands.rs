@@ -6,13 +6,13 @@
 
 use std::collections::HashMap;
 
-use roundtable::{Client, LockGuard, Mirror};
+use roundtable::{Client, LockGuard, Mirror, Node, Reach};
 use tokio::task::JoinSet;
 
 use crate::terminal::show;
-use crate::{Result, users};
+use crate::{Result, invitations, users};
 
-pub(crate) const HELP: &str = "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who, /quit";
+pub(crate) const HELP: &str = "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who, /invite, /quit";
 
 pub(crate) enum Command<'a> {
     Put { key: &'a str, value: &'a str },
@@ -22,6 +22,7 @@ pub(crate) enum Command<'a> {
     Lock { name: &'a str },
     Unlock { name: &'a str },
     Who,
+    Invite,
     Help,
 }
 
@@ -38,6 +39,7 @@ impl<'a> Command<'a> {
             ["lock", name] => Self::Lock { name },
             ["unlock", name] => Self::Unlock { name },
             ["who"] => Self::Who,
+            ["invite"] => Self::Invite,
             _ => Self::Help,
         })
     }
@@ -45,9 +47,11 @@ impl<'a> Command<'a> {
 
 /// Runs the commands of one user.
 pub(crate) struct Commands<'a> {
+    node: &'a Node,
     client: &'a Client,
     users: &'a Mirror<String>,
     locks: HashMap<String, HeldLock>,
+    invitations: JoinSet<()>,
 }
 
 struct HeldLock {
@@ -58,8 +62,8 @@ struct HeldLock {
 }
 
 impl<'a> Commands<'a> {
-    pub(crate) fn new(client: &'a Client, users: &'a Mirror<String>) -> Self {
-        Self { client, users, locks: HashMap::new() }
+    pub(crate) fn new(node: &'a Node, client: &'a Client, users: &'a Mirror<String>) -> Self {
+        Self { node, client, users, locks: HashMap::new(), invitations: JoinSet::new() }
     }
 
     /// Returns the answer for the user.
@@ -82,8 +86,19 @@ impl<'a> Commands<'a> {
             Command::Lock { name } => self.lock(name).await,
             Command::Unlock { name } => self.unlock(name).await,
             Command::Who => Ok(users::who(self.users)),
+            Command::Invite => self.invite(),
             Command::Help => Ok(HELP.to_owned()),
         }
+    }
+
+    fn invite(&mut self) -> Result<String> {
+        if *self.node.reach() == Reach::ThisMachine {
+            return Err("other machines can't reach this chat: start it again with --lan".into());
+        }
+        // This node keeps the code, and gives its ticket to the one user who knows it.
+        let invitation = self.client.invite(self.node.id(), self.node.ticket());
+        self.invitations.spawn(invitations::follow(invitation));
+        Ok("asking for a code".to_owned())
     }
 
     /// Says which nodes have a key. No request needs this: the client routes by itself.

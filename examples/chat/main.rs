@@ -2,12 +2,12 @@
 //!
 //! ```sh
 //! cargo run --example chat -- ada            # in each terminal, with another name
-//! cargo run --example chat -- ada --lan      # for other machines: the first user gets a ticket,
-//! cargo run --example chat -- cleo rt1...    # and the others give it,
-//! cargo run --example chat -- dan rt1... 192.168.1.7:7400    # with an address if the ticket has none that works
+//! cargo run --example chat -- ada --lan      # for other machines: /invite shows a code,
+//! cargo run --example chat -- cleo 4-violin-harbor                  # which the next user gives,
+//! cargo run --example chat -- dan 4-violin-harbor@192.168.1.7:7400  # with its address if there is no multicast
 //! ```
 //!
-//! The ticket may be that of any swarm. These messages don't reach `roundtable chat`, which keeps its own in other keys.
+//! A ticket (rt1...) works too, and either may be that of any swarm. These messages don't reach `roundtable chat`, which keeps its own in other keys.
 //!
 //! Each process runs a node in memory. To survive a crash, the chat needs three users. The idea:
 //!
@@ -22,6 +22,7 @@
 //! ```
 
 mod commands;
+mod invitations;
 mod messages;
 mod options;
 mod quorum;
@@ -59,11 +60,10 @@ async fn run() -> Result {
     let options = Options::read()?;
     terminal::show_warnings();
     let builder = Node::builder().reach(options.reach());
-    // A ticket names its swarm.
+    // A code or a ticket names its swarm.
     let builder =
         if options.join.is_empty() { builder.swarm("chat-example") } else { builder.join(options.join) };
     let node = builder.start().await?;
-    // The type of a node's own client names its network. `from` erases that, so other modules can take a plain `Client`.
     let client = node.client().with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
 
     // However the chat ends, it drops its lock guards here, and the node leaves.
@@ -93,7 +93,7 @@ async fn chat(node: &Node, client: &Client, nick: &String) -> Result {
     show(format!("you are {nick} on node ..{}; {HELP}", node.id().short()));
 
     tokio::select! {
-        ended = talk(client, nick, &users, shown.subscribe()) => ended,
+        ended = talk(node, client, nick, &users, shown.subscribe()) => ended,
         failed = messages::follow(client, &shown) => failed,
         failed = users::announce(users.clone(), node.id()) => failed,
         never = quorum::report(client) => match never {},
@@ -112,7 +112,10 @@ async fn find_the_others(node: &Node, client: &Client) -> Result {
     let mut addresses = members.iter().flat_map(|member| &member.addresses);
     let is_local = addresses.all(|address| address.starts_with("/ip4/127."));
     match node.reach() {
-        Reach::Lan => show(format!("in the swarm {swarm}; others join with this ticket: {}", node.ticket())),
+        Reach::Lan => show(format!(
+            "in the swarm {swarm}; others join with a code from /invite, or this ticket: {}",
+            node.ticket()
+        )),
         _ if is_local => {
             show(format!("in the swarm {swarm}, on this machine only; --lan lets other machines join"));
         }
@@ -124,7 +127,7 @@ async fn find_the_others(node: &Node, client: &Client) -> Result {
     }
     if members.len() == 1 {
         show(
-            "this is a new chat. To be in one that has begun elsewhere, start again with the ticket of one of its users.",
+            "this is a new chat. To be in one that has begun elsewhere, start again with a code from one of its users.",
         );
     }
     Ok(())
@@ -132,13 +135,14 @@ async fn find_the_others(node: &Node, client: &Client) -> Result {
 
 /// Sends the typed messages, and runs the typed commands.
 async fn talk(
+    node: &Node,
     client: &Client,
     nick: &str,
     users: &Mirror<String>,
     mut shown: watch::Receiver<u64>,
 ) -> Result {
     let mut lines = terminal::typed_lines();
-    let mut commands = Commands::new(client, users);
+    let mut commands = Commands::new(node, client, users);
     let mut last_sent = 0;
     while let Some(line) = lines.recv().await
         && line != "/quit"

@@ -15,10 +15,10 @@ pub(crate) struct Options {
     /// Your name in the chat
     #[arg(default_value = DEFAULT_NICK)]
     pub(crate) nick: String,
-    /// The ticket of a chat or any swarm (rt1...), and further addresses of its nodes (192.168.1.7:7400)
-    #[arg(value_name = "TICKET | ADDRESS")]
+    /// A code from /invite or a ticket (rt1...), of a chat or any swarm, and further addresses of its nodes (192.168.1.7:7400)
+    #[arg(value_name = "CODE | TICKET | ADDRESS")]
     pub(crate) join: Vec<String>,
-    /// Let other machines join, and show the ticket that they need
+    /// Let other machines join, with a code from /invite
     #[arg(long)]
     lan: bool,
 }
@@ -26,14 +26,17 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn read() -> Result<Self> {
         let mut options = Self::parse();
-        // The user has left the nick out. A ticket is a password, and must not become a name.
-        if is_ticket(&options.nick) || is_address(&options.nick) {
+        // The user has left the nick out. A code or a ticket is a password, and must not become a name.
+        if is_password(&options.nick) || is_address(&options.nick) {
             let word = std::mem::replace(&mut options.nick, DEFAULT_NICK.to_owned());
             options.join.push(word);
         }
-        let has_ticket = options.join.iter().any(|word| is_ticket(word));
-        if !options.join.is_empty() && !has_ticket {
-            return Err("to join a chat, give its ticket (rt1...): an address alone lacks the secret".into());
+        let has_password = options.join.iter().any(|word| is_password(word));
+        if !options.join.is_empty() && !has_password {
+            return Err(
+                "to join a chat, give a code or its ticket (rt1...): an address alone lacks the secret"
+                    .into(),
+            );
         }
         Ok(options)
     }
@@ -44,8 +47,11 @@ impl Options {
     }
 }
 
-fn is_ticket(word: &str) -> bool {
-    word.starts_with("rt1")
+/// Whether a word is a ticket, or a code such as `4-violin-harbor`.
+fn is_password(word: &str) -> bool {
+    let is_code =
+        matches!(word.splitn(3, '-').collect::<Vec<_>>()[..], [number, _, _] if number.parse::<u8>().is_ok());
+    is_code || word.starts_with("rt1")
 }
 
 fn is_address(word: &str) -> bool {

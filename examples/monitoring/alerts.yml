@@ -81,6 +81,14 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
           description: "At the limit it refuses writes that need more. Add a node, or start it with a higher --memory-limit."
 
+      - alert: RoundtableDatasetsNearlyFull
+        expr: 4 * roundtable_dataset_free_bytes < roundtable_dataset_used_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of room for datasets"
+          description: "`roundtable doctor` says whether its disk or its --data-limit is the cause."
+
       - alert: RoundtableFullOfClients
         expr: increase(roundtable_connections_refused_total[5m]) > 0
         labels: {severity: warning}

@@ -91,7 +91,7 @@ pub mod api {
     pub use crate::handle::{
         Client, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, Error, KeyError, KeyErrorKind, Outcome,
     };
-    pub use crate::invite::Invitation;
+    pub use crate::invite::{CodeError, Invitation, RedeemError};
     pub use crate::jobs::{
         DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY,
         ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
@@ -102,7 +102,7 @@ pub mod api {
     pub use crate::kv::cache::CacheStats;
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
-    pub use crate::kv::values::{AttemptValues, Contents, HeldValues, Update, Values};
+    pub use crate::kv::values::{AttemptValues, Contents, HeldValues, KeyName, Update, Values};
     pub use crate::kv::watch::{Changes, KeyChange};
     pub use crate::location::KeyPlacement;
     pub use crate::locks::{
@@ -155,12 +155,15 @@ pub mod internal {
     pub use crate::handle::testing;
     pub use crate::handle::{Clock, InternalClient, client_over, failure};
     pub use crate::kv::any_kind::AnyChange;
-    pub use crate::kv::atomic_scan::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, Storage, Wanted};
+    pub use crate::kv::atomic_scan::{
+        Item, Listing, ListingError, ListingSpool, MAX_ATOMIC_SCAN_BYTES, Storage, Wanted,
+    };
     pub use crate::kv::bulk::{
         Batches, BulkJob, BulkWrite, MAX_ROUND_BYTES, MAX_ROUND_WRITES, WriteOutcome, keep_failure, shortened,
     };
     pub use crate::kv::change_feed::ChangeFeeds;
-    pub use crate::kv::listing::{ListBudget, ListOptions, other_databases};
+    pub use crate::kv::large_collections::{CollectionError, Shown};
+    pub use crate::kv::listing::{ListBudget, ListOptions, blank_entry, other_databases};
     pub use crate::kv::watch::Watcher;
     pub use crate::locks::{ClaimTerms, LOCK_DELAY, claim_of};
     pub use crate::routing::any_rpc::AnyRpc;

@@ -1,14 +1,19 @@
 //! Where a key is: its position on the ring, and the nodes that hold it.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::handle::{Client, Error};
 use crate::layout::Layout;
-use crate::report::json::NamedBytes;
+use crate::report::json::{NamedBytes, ids};
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
 use roundtable_ring::RingPosition;
-use roundtable_wire::SwarmView;
+use roundtable_wire::{NodeStatus, SwarmView};
+
+/// How long a member may take to tell its replicas.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Where the ring places a key: the answer of [`Client::locate`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,14 +52,49 @@ pub struct KeyLocation {
     pub hash: RingPosition,
     pub partition: PartitionId,
     pub partitions: u32,
-    /// The owner first.
+    /// The owner first. Empty: they are unknown.
     pub replicas: Vec<NodeId>,
+    /// Those of the replicas whose nodes don't run, or are cut off.
+    pub dead: Vec<NodeId>,
     pub leader: Option<NodeId>,
     answered_by: NodeId,
 }
 
 impl KeyLocation {
-    /// Finds a key in a node's view of the swarm; `None`: the view is damaged.
+    /// Finds the nodes that really hold a key; `None`: the view is damaged. The ring only says where the key should be, and a
+    /// partition without a majority never gets there.
+    pub async fn look(client: &Client, key: &[u8], view: &SwarmView) -> Option<Self> {
+        let planned = Self::of(key, view, &Layout::look(client, view).await)?;
+        let leads = |status: &NodeStatus| status.led().any(|replica| replica.partition == planned.partition);
+        let of_leader = match planned.leader {
+            Some(leader) => client.with_deadline(ANSWER_LIMIT).status(leader).await.ok().filter(leads),
+            None => None,
+        };
+        let statuses = match of_leader {
+            Some(status) => vec![status],
+            None => client.internal().statuses(view, ANSWER_LIMIT).await,
+        };
+        Some(planned.held_as(&statuses, view))
+    }
+
+    /// Replaces the plan with the voters of the most recent replica.
+    #[must_use]
+    pub fn held_as(self, statuses: &[NodeStatus], view: &SwarmView) -> Self {
+        let replicas = statuses.iter().flat_map(|status| &status.replicas);
+        let replicas = replicas.filter(|replica| replica.partition == self.partition && replica.is_sound());
+        let latest = replicas.max_by_key(|replica| (replica.has_quorum, replica.last.1, replica.last.0));
+        let mut voters = latest.map_or_default(|replica| replica.voters.clone());
+        voters.sort_by_key(|node| self.replicas.iter().position(|it| it == node).unwrap_or(usize::MAX));
+        let runs = |node: &NodeId| view.members.iter().any(|it| it.node == *node && it.state.is_present());
+        Self {
+            leader: latest.and_then(|replica| replica.leader.filter(|_| replica.has_quorum)),
+            dead: voters.iter().copied().filter(|node| !runs(node)).collect(),
+            replicas: voters,
+            ..self
+        }
+    }
+
+    /// Where the ring of a node's view places a key; `None`: the view is damaged.
     pub fn of(key: &[u8], view: &SwarmView, layout: &Layout) -> Option<Self> {
         let ring = layout.ring(view)?;
         let placed_by = view.swarm.placed_by(key);
@@ -69,6 +109,7 @@ impl KeyLocation {
             partition,
             partitions: view.partitions,
             replicas: ring.replicas(partition).to_vec(),
+            dead: Vec::new(),
             leader,
             answered_by: view.node,
         })
@@ -76,7 +117,7 @@ impl KeyLocation {
 
     /// The location as JSON.
     pub fn json(&self) -> Value {
-        let replicas: Vec<String> = self.replicas.iter().map(ToString::to_string).collect();
+        let replicas = ids(&self.replicas);
         json!(LocationJson {
             key: NamedBytes("key", &self.key),
             tag: self.tag.as_ref().map(|tag| NamedBytes("tag", tag)),
@@ -86,6 +127,7 @@ impl KeyLocation {
             owner: replicas.first(),
             leader: self.leader.map(|leader| leader.to_string()),
             replicas: &replicas,
+            dead: ids(&self.dead),
             answered_by: self.answered_by.to_string(),
         })
     }
@@ -103,5 +145,6 @@ struct LocationJson<'a> {
     owner: Option<&'a String>,
     leader: Option<String>,
     replicas: &'a [String],
+    dead: Vec<String>,
     answered_by: String,
 }

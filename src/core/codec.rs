@@ -4,9 +4,11 @@
 //! limit, but an absent value as one byte, whatever it takes in memory. So each sequence in a message has a limit of
 //! its own, which `at_most` checks.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::marker::PhantomData;
 
+use ::bytes::Bytes;
 use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -18,6 +20,13 @@ pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 const USUAL_BYTES: usize = 256;
 /// Elements of a sequence for which memory is reserved before they are read. Longer sequences grow as they arrive.
 const RESERVED_ELEMENTS: usize = 64;
+/// Shorter blocks are copied into their messages and out of them, which costs less than sharing them.
+const SHARED_BYTES: usize = 64 * 1024;
+
+thread_local! {
+    /// The message that [`decode_sharing`] is decoding. Serde has no other way to pass it to a field.
+    static MESSAGE: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
+}
 
 /// Part of the protocol version: little endian, variable-length integers.
 const CONFIG: Configuration<LittleEndian, Varint, Limit<MAX_MESSAGE_BYTES>> =
@@ -44,21 +53,67 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 /// # Panics
 /// As [`encode`]: never.
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
-    bincode::serde::encode_into_writer(value, Appender(bytes), config::standard())
-        .expect("our own types encode");
+    Appender { bytes, gap: None }.append(value);
+}
+
+/// An encoded value, whose block has not been copied.
+#[derive(Debug, Default)]
+pub struct Encoded {
+    /// The bytes without the block.
+    pub bytes: Vec<u8>,
+    /// The block, and its position in those bytes.
+    pub block: Option<(usize, Bytes)>,
+}
+
+impl Encoded {
+    /// Encodes a value. `block` is one of its fields.
+    pub fn around<T: Serialize>(value: &T, block: Option<&Bytes>) -> Self {
+        let block = block.filter(|block| block.len() >= SHARED_BYTES);
+        let (mut bytes, mut position) = (Vec::with_capacity(USUAL_BYTES), None);
+        Appender { bytes: &mut bytes, gap: block.map(|block| (&block[..], &mut position)) }.append(value);
+        Self { bytes, block: position.zip(block.cloned()) }
+    }
+
+    /// All bytes in one buffer.
+    pub fn joined(self) -> Vec<u8> {
+        match self.block {
+            Some((at, block)) => [&self.bytes[..at], &block, &self.bytes[at..]].concat(),
+            None => self.bytes,
+        }
+    }
+}
+
+impl From<Vec<u8>> for Encoded {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { bytes, block: None }
+    }
 }
 
 /// Unlike bincode's writer for `std::io`, it counts nothing and cannot fail.
-struct Appender<'a>(&'a mut Vec<u8>);
+struct Appender<'a> {
+    bytes: &'a mut Vec<u8>,
+    /// A field to leave out, and where to note its position.
+    gap: Option<(&'a [u8], &'a mut Option<usize>)>,
+}
+
+impl Appender<'_> {
+    fn append<T: Serialize>(self, value: &T) {
+        bincode::serde::encode_into_writer(value, self, config::standard()).expect("our own types encode");
+    }
+}
 
 impl bincode::enc::write::Writer for Appender<'_> {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         if bytes.len() > USUAL_BYTES {
+            if let Some((_, position)) = self.gap.take_if(|(field, _)| std::ptr::eq(*field, bytes)) {
+                *position = Some(self.bytes.len());
+                return Ok(());
+            }
             // Without room for the fields that follow, the buffer would be doubled and copied for them.
-            self.0.reserve(bytes.len() + USUAL_BYTES);
+            self.bytes.reserve(bytes.len() + USUAL_BYTES);
         }
-        self.0.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(bytes);
         Ok(())
     }
 }
@@ -82,6 +137,20 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
         return Err(DecodeError::TrailingBytes(bytes.len() - read));
     }
     Ok(value)
+}
+
+/// As [`decode`], but a large [`block`] in the value shares the memory of the message.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_sharing<T: DeserializeOwned>(message: &Bytes) -> Result<T, DecodeError> {
+    if message.len() < SHARED_BYTES {
+        return decode(message);
+    }
+    MESSAGE.set(message.clone());
+    let value = decode(message);
+    MESSAGE.take();
+    value
 }
 
 /// Reads a sequence of at most `MAX` elements: a few bytes of a message may take a hundred times as much memory. For
@@ -165,6 +234,26 @@ pub mod bytes {
     }
 }
 
+/// The bytes of a block, encoded as [`mod@bytes`] does it. For `#[serde(with = "...")]`.
+pub mod block {
+    use bytes::Bytes;
+    use serde::{Deserialize as _, Deserializer};
+
+    pub use super::bytes::serialize;
+
+    /// Reads one block. Only within [`decode_sharing`](super::decode_sharing) is it not copied.
+    ///
+    /// # Errors
+    /// If the input has no byte string here.
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+        let block = <&[u8]>::deserialize(deserializer)?;
+        Ok(super::MESSAGE.with_borrow(|message| {
+            let is_inside = message.as_ptr_range().contains(&block.as_ptr());
+            if is_inside { message.slice_ref(block) } else { Bytes::copy_from_slice(block) }
+        }))
+    }
+}
+
 /// Why bytes could not be decoded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -185,6 +274,24 @@ mod tests {
     fn a_field_after_a_large_string_does_not_double_the_buffer() {
         let encoded = encode(&("x".repeat(1 << 20), 7_u8));
         assert!(encoded.capacity() <= encoded.len() + USUAL_BYTES, "{}", encoded.capacity());
+    }
+
+    #[test]
+    fn a_large_block_is_copied_neither_into_its_message_nor_out_of_it() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Message(String, #[serde(with = "block")] Bytes, u8);
+        for length in [0, 1000, SHARED_BYTES] {
+            let sent = Message("x".repeat(1000), vec![7; length].into(), 9);
+            let encoded = Encoded::around(&sent, Some(&sent.1));
+            assert_eq!(encoded.block.is_some(), length == SHARED_BYTES);
+            let message = Bytes::from(encoded.joined());
+            assert_eq!(message, encode(&sent));
+            let received: Message = decode_sharing(&message).unwrap();
+            assert_eq!(received, sent);
+            assert_eq!(message.as_ptr_range().contains(&received.1.as_ptr()), length == SHARED_BYTES);
+            drop(received);
+            assert!(message.is_unique());
+        }
     }
 
     #[test]

@@ -40,8 +40,10 @@ impl Level {
     pub const SIX: Self = Self(6);
     /// What came with version 0.2.0.
     pub const SEVEN: Self = Self(7);
+    /// What came with version 0.3.0.
+    pub const EIGHT: Self = Self(8);
     /// The level of this binary.
-    pub const LATEST: Self = Self::SEVEN;
+    pub const LATEST: Self = Self::EIGHT;
 
     /// The lowest level that this binary serves at. It has no link below it, and raises a swarm that is below it.
     #[doc(hidden)]

@@ -20,6 +20,7 @@ pub mod text;
 
 // Small shared types.
 pub mod backoff;
+pub mod buffers;
 pub mod codec;
 pub mod congestion;
 pub mod hidden;

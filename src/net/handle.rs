@@ -26,7 +26,7 @@ use crate::{
     Responder, Role, SendError, swarm,
 };
 use crate::{RedialState, Rpc};
-use roundtable_core::codec::{encode, encode_into};
+use roundtable_core::codec::encode_into;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
@@ -310,7 +310,7 @@ impl Net {
     /// # Errors
     /// [`CallError`] says whether the request may have been applied.
     pub async fn call(&self, to: NodeId, body: Vec<u8>, timeout: Duration) -> Result<Bytes, CallError> {
-        self.member(to).ok_or(CallError::NotSent("no link"))?.call(&body, timeout, timeout, None).await
+        self.member(to).ok_or(CallError::NotSent("no link"))?.call(&body.into(), timeout, timeout, None).await
     }
 
     /// The link with a member. Clients answer no requests, and must not see those for members.
@@ -356,7 +356,7 @@ impl Net {
         forwards: Option<&'a Responder>,
     ) -> impl Future<Output = Result<Response, RpcError>> + use<'a> {
         // Outside the future, which then holds the value only once.
-        let body = encode(request);
+        let body = request.encoded();
         let level = request.level();
         let may_be_relayed = self.shared.us.role == Role::Client && request.may_be_relayed();
         async move {
@@ -364,7 +364,7 @@ impl Net {
                 Some(link) => link,
                 // Boxed: every request would otherwise copy its space.
                 None if may_be_relayed => {
-                    return Box::pin(self.ask_by_relay(to, body, (soft_timeout, limit))).await;
+                    return Box::pin(self.ask_by_relay(to, body.joined(), (soft_timeout, limit))).await;
                 }
                 None => Box::pin(self.dial_spare(to, soft_timeout.min(DIAL_LIMIT)))
                     .await
@@ -437,6 +437,10 @@ impl Rpc for Net {
 
     fn is_linked(&self, node: NodeId) -> bool {
         self.shared.registry.role_of(node) == Some(Role::Member)
+    }
+
+    fn is_sending_to(&self, node: NodeId) -> bool {
+        self.link(node).is_some_and(|link| link.has_waiting_bulk())
     }
 
     fn is_revoked(&self) -> bool {

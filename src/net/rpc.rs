@@ -51,6 +51,12 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         self.linked().contains(&node)
     }
 
+    /// Whether large requests for `node` are still leaving, because the link is slow.
+    #[doc(hidden)]
+    fn is_sending_to(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// The local node, if the caller is a member: requests go to its swarm. `None` for a client. This is not the home
     /// of a transaction.
     fn home(&self) -> Option<NodeId> {

@@ -385,7 +385,8 @@ async fn a_finished_node_takes_older_clients_and_tells_older_members_that_the_ve
     finished.net.require(NEXT_LEVEL);
     let mut member = start(NetConfig { level: Level::FLOOR, ..config() }).await;
     member.net.dial(&finished.address()).unwrap();
-    assert!(member.refusal().await.contains("one has level 7, and the other's swarm is at level 8"));
+    let levels = format!("one has level {}, and the other's swarm is at level {NEXT_LEVEL}", Level::FLOOR);
+    assert!(member.refusal().await.contains(&levels));
     assert!(finished.refusal().await.contains("the versions of the two programs differ"));
     let client = start(NetConfig { level: Level::FLOOR, role: Role::Client, ..config() }).await;
     client.net.dial(&finished.address()).unwrap();

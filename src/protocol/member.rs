@@ -10,8 +10,8 @@ use roundtable_core::time::Timestamp;
 use roundtable_ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_wire::{
     ChangeLabels, Description, Diagnosis, ExportCopy, Labels, Lineage, MAX_SHOWN_MEMBERS, Member, MemberList,
-    MemoryStatus, NodeLoad, NodeMetrics, NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase,
-    StorageStatus, SwarmState, SwarmView, Verification,
+    MemoryStatus, NodeLoad, NodeMetrics, NodeName, NodeReport, NodeStatus, PeerView, Refusal, ReplicaCopies,
+    StartPhase, StorageStatus, SwarmState, SwarmView, Verification,
 };
 
 impl Member for Protocol {
@@ -74,6 +74,14 @@ impl Member for Protocol {
             watches: swarm.map_or(0, |swarm| swarm.watches()),
             jobs: self.jobs.clone(),
         }
+    }
+
+    fn report(&self) -> NodeReport {
+        let most_datasets = match &self.stage {
+            Stage::Serving(swarm) => Some(swarm.most_datasets() as u64),
+            Stage::Searching(_) | Stage::Left => None,
+        };
+        NodeReport { most_datasets, ..NodeReport::default() }
     }
 
     fn ticket(&self) -> Hidden<String> {

@@ -14,7 +14,7 @@ use super::listings::Listings;
 use super::memory::NodeMemory;
 use super::snapshot::TransferTotals;
 use super::time_slicer::TimeSlicer;
-use super::{MultiRaftConfig, Outcome, Output, Refusal};
+use super::{InvalidMessage, MultiRaftConfig, Outcome, Output, Refusal};
 use roundtable_core::id::{KeyRule, NodeId, PartitionId, Version};
 use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
@@ -48,7 +48,8 @@ pub(super) struct GroupContext {
     pub(super) listings: Listings,
     pub(super) caches: CacheTable,
     pub(super) slicer: TimeSlicer,
-    pub(super) dropped: u64,
+    /// Why the last message was dropped: see [`MultiRaft::take_invalid`](crate::MultiRaft::take_invalid).
+    pub(super) invalid: Option<InvalidMessage>,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
     /// The level of this member, which a recovered partition begins with.
@@ -98,7 +99,7 @@ impl GroupContext {
             listings: Listings::default(),
             caches: CacheTable::default(),
             slicer: TimeSlicer::default(),
-            dropped: 0,
+            invalid: None,
             clock_floor: 0,
             level: Level::ONE,
             wall_clocks: VecMap::new(),

@@ -45,6 +45,7 @@ mod convert;
 mod digests;
 mod durable;
 mod group;
+mod invalid;
 mod listings;
 mod log;
 mod memory;
@@ -60,6 +61,7 @@ mod time_slicer;
 pub use config::MultiRaftConfig;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
 pub use group::{BlockedClients, ClientWrite, LeaseTable, TableFull};
+pub use invalid::InvalidMessage;
 pub use memory::MemoryUse;
 pub use multi_raft::MultiRaft;
 #[cfg(any(test, feature = "testing"))]

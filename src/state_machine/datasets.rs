@@ -159,6 +159,10 @@ impl Datasets {
         Ok(())
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.sealed.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.sealed.is_empty()
     }

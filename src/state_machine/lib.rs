@@ -804,6 +804,11 @@ impl StateMachine {
         self.keys.len()
     }
 
+    /// Number of datasets.
+    pub fn dataset_count(&self) -> usize {
+        self.datasets.len()
+    }
+
     /// Number of holders and waiters of locks.
     pub fn claims(&self) -> usize {
         self.locks.len()

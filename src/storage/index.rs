@@ -145,6 +145,10 @@ impl SegmentIndex {
         std::mem::take(&mut self.obsolete)
     }
 
+    pub(super) fn has_obsolete(&self) -> bool {
+        !self.obsolete.is_empty()
+    }
+
     /// The names of all snapshot files in use.
     pub(super) fn state_files(&self) -> impl Iterator<Item = String> + '_ {
         let named = |(partition, outline): (&PartitionId, &ReplicaOutline)| {

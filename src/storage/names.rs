@@ -10,7 +10,7 @@ use roundtable_core::id::SwarmId;
 
 /// The files of a data directory that are written as `NAME.tmp` first. If a name is missing here, what a crash leaves of
 /// that file stays until it is next written.
-const REPLACED_FILES: [&str; 17] = [
+const REPLACED_FILES: [&str; 18] = [
     FORMAT_FILE,
     IDENTITY_FILE,
     SWARM_FILE,
@@ -25,6 +25,7 @@ const REPLACED_FILES: [&str; 17] = [
     "policy",
     "restore",
     "runtime",
+    "saved-labels",
     "start",
     "twin",
     "weightless",

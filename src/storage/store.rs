@@ -513,7 +513,11 @@ impl WriterThread {
                     if !self.write(&batches)? {
                         return Ok(());
                     }
-                    self.maintain()?;
+                    if self.writer.needs_maintenance() {
+                        self.maintain()?;
+                    } else {
+                        self.set_full(false);
+                    }
                     self.request_snapshots();
                 }
             }

@@ -508,6 +508,14 @@ impl LogWriter {
         Ok(())
     }
 
+    /// Whether [`maintain`](Self::maintain) would do more than check the log's place.
+    pub(super) fn needs_maintenance(&self) -> bool {
+        self.index.has_obsolete()
+            || self.first_kept_segment().is_some()
+            || self.saved_end.is_none()
+            || self.reserve_bytes() < self.config.reserve_bytes
+    }
+
     /// One step of background work. Returns whether there may be more.
     pub(super) fn maintain(&mut self) -> Result<bool, WriteError> {
         self.check_place()?;
@@ -529,15 +537,21 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Deletes the oldest segments if no replica needs them.
-    fn remove_old_segments(&mut self) -> Result<(), WriteError> {
+    /// The first segment that must stay, if there are older ones.
+    fn first_kept_segment(&self) -> Option<u64> {
+        let oldest = self.segments.front()?.number;
         let needed = self.index.oldest_needed(self.is_long()).unwrap_or(self.current.number);
         // The remaining log must begin with a summary.
         let has_summary = self.segments.iter().map(|segment| (segment.number, segment.has_summary));
         let keep_from = has_summary
             .chain([(self.current.number, self.current.has_summary)])
             .rfind(|(number, has_summary)| *number <= needed && *has_summary);
-        let Some((keep_from, _)) = keep_from else { return Ok(()) };
+        keep_from.map(|(number, _)| number).filter(|number| oldest < *number)
+    }
+
+    /// Deletes the oldest segments if no replica needs them.
+    fn remove_old_segments(&mut self) -> Result<(), WriteError> {
+        let Some(keep_from) = self.first_kept_segment() else { return Ok(()) };
         while let Some(oldest) = self.segments.front().filter(|segment| segment.number < keep_from).copied() {
             let path = self.path.join(segment_name(oldest.number));
             if oldest.bytes == self.config.segment_bytes

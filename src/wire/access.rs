@@ -91,6 +91,7 @@ impl Request {
                 | NodeRequest::GetStartPhase(_)
                 | NodeRequest::GetVerification(_)
                 | NodeRequest::GetLoad(_)
+                | NodeRequest::GetReport(_)
                 | NodeRequest::CountCacheHits(_)
                 | NodeRequest::CountBlocks(_)
                 | NodeRequest::GetLineage(_)

@@ -29,7 +29,7 @@ pub enum BlockRequest {
         /// CRC-32C of the bytes.
         checksum: u32,
         /// At most [`MAX_BLOCK_BYTES`](roundtable_core::dataset::MAX_BLOCK_BYTES).
-        #[serde(with = "roundtable_core::codec::bytes")]
+        #[serde(with = "roundtable_core::codec::block")]
         bytes: Bytes,
     },
     /// Read a block. Answered by [`BlockResponse::Block`].
@@ -95,7 +95,7 @@ pub struct BlockCopy {
     #[serde(with = "roundtable_core::codec::bytes")]
     pub name: Vec<u8>,
     pub checksum: u32,
-    #[serde(with = "roundtable_core::codec::bytes")]
+    #[serde(with = "roundtable_core::codec::block")]
     pub bytes: Bytes,
 }
 
@@ -115,7 +115,7 @@ pub enum BlockResponse {
         /// CRC-32C of the bytes.
         checksum: u32,
         /// The bytes.
-        #[serde(with = "roundtable_core::codec::bytes")]
+        #[serde(with = "roundtable_core::codec::block")]
         bytes: Bytes,
     },
     /// For each block of the request, whether the node stores it.
@@ -153,6 +153,9 @@ pub struct BlockState {
     pub cursor: u64,
 }
 
+/// Begins the text of [`BlockRefusal::Full`] in every release. A job's error has only that text.
+pub(crate) const NO_ROOM: &str = "the node cannot store more blocks";
+
 /// Why a node refused a request about a block.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
@@ -162,7 +165,7 @@ pub enum BlockRefusal {
     NoBlock,
     /// The node's blocks have reached their limit, or its disk has only the free space that is kept for keys.
     #[error(
-        "the node cannot store more blocks: its limit of {limit} bytes is full, or its disk has only the free space \
+        "{NO_ROOM}: its limit of {limit} bytes is full, or its disk has only the free space \
          that is kept for keys"
     )]
     Full {

@@ -72,4 +72,12 @@ impl RpcError {
     /// The reason in [`Lost`](Self::Lost) if the node itself has dropped the call or closed the link. Unlike silence, that
     /// shows that no response is stuck on its way.
     pub const HUNG_UP: &str = "the node gave no response";
+    /// The reason in [`Lost`](Self::Lost) if the link has ended without a goodbye.
+    pub const BROKE: &str = "the link broke";
+    /// The reason in [`Lost`](Self::Lost) if the link is up, but the time is over.
+    pub const TIMED_OUT: &str = "timed out";
+    /// The reason in [`NotSent`](Self::NotSent) if the node has too many requests of this link.
+    pub const OVERLOADED: &str = "the node is overloaded";
+    /// The reason in [`NotSent`](Self::NotSent) if too much waits for the link.
+    pub const QUEUE_FULL: &str = "the send queue is full";
 }

@@ -15,7 +15,7 @@ use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::raft::{GroupMessage, MAX_FRAME_MESSAGES};
 use roundtable_core::access::Rights;
-use roundtable_core::codec::{Retired, at_most};
+use roundtable_core::codec::{Encoded, Retired, at_most};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::level::{Level, UNFINISHED};
 use roundtable_ring::{Host, MAX_PARTITIONS, PlacementPolicy};
@@ -244,6 +244,16 @@ impl Request {
         }
     }
 
+    /// Encodes the request without copying its block.
+    pub fn encoded(&self) -> Encoded {
+        let block = match self {
+            Self::Blocks { request: BlockRequest::Put { bytes, .. }, .. } => Some(bytes),
+            Self::Blocks { request: BlockRequest::Pass { copy, .. }, .. } => Some(&copy.bytes),
+            _ => None,
+        };
+        Encoded::around(self, block)
+    }
+
     /// Estimated memory for a received request, where it may be far more than its encoded length.
     pub fn held_bytes(&self) -> usize {
         match self {
@@ -394,6 +404,15 @@ pub enum Response {
     BatchResults(#[serde(deserialize_with = "at_most::<_, _, MAX_BATCH_READS>")] Vec<Option<QueryResult>>),
     /// The response to a [`Request::Shards`].
     Shards(ShardResponse),
+}
+
+impl Response {
+    /// Encodes the response without copying its block.
+    pub fn encoded(&self) -> Encoded {
+        let block =
+            if let Self::Blocks(BlockResponse::Block { bytes, .. }) = self { Some(bytes) } else { None };
+        Encoded::around(self, block)
+    }
 }
 
 /// The result of one renewal; each variant is like the [`Response`] of the same name.

@@ -549,3 +549,11 @@ pub enum WorkError {
     #[error("the keys of these rows need a reader of the whole dataset")]
     NoKeys,
 }
+
+impl WorkError {
+    /// Whether the output was not written because its nodes are full, and not because they are down.
+    #[doc(hidden)]
+    pub fn has_found_no_room(&self) -> bool {
+        matches!(self, Self::NotWritten(why) if why.contains(crate::blocks::NO_ROOM))
+    }
+}

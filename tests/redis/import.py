@@ -181,7 +181,7 @@ def refusals(source, server):
         assert copy.pipeline([["SELECT", 5], ["GET", "five"], ["SELECT", 0], ["DBSIZE"]]) == [b"OK", b"5", b"OK", 0]
         _, said = run("refused", f"import redis://reader@{server} --password-file password", code=1)
         assert all(f"left out `{name}`" in said for name in ("far", "long", "huge", "", "late")), said
-        assert "left out 5 keys" in said and "groups of `events`" in said, said
+        assert "left out 5 keys" in said and "groups of `events`" in said and "incomplete" in said, said
         assert sorted(copy("KEYS", "*")) == [b"events", b"fine"]
         assert copy("XADD", "events", "5-*", "a", 1) == b"5-2"
         source("SAVE")

@@ -28,9 +28,9 @@ use roundtable_ports::http::{Access, Listener};
 use roundtable_ring::Growth;
 use roundtable_wire::raft::StateDigest;
 use roundtable_wire::{
-    ConflictKind, Description, Diagnosis, MemberMetadata, NodeMetrics, NodeRequest, NodeResponse, NodeStatus,
-    PartitionStatus, PeerReport, PeerView, Refusal, ReplicaDigests, Request, Response, RpcError, StartPhase,
-    StorageStatus, SwarmConflict, SwarmView, Verification,
+    ConflictKind, Description, Diagnosis, EncodedReport, MemberMetadata, NodeMetrics, NodeReport,
+    NodeRequest, NodeResponse, NodeStatus, PartitionStatus, PeerReport, PeerView, Refusal, ReplicaDigests,
+    Request, Response, RpcError, StartPhase, StorageStatus, SwarmConflict, SwarmView, Verification,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +155,7 @@ impl Nodes {
             NodeRequest::Status(_) => NodeResponse::Status(self.status(to).into()),
             NodeRequest::GetStartPhase(_) => NodeResponse::GetStartPhase(StartPhase::Started),
             NodeRequest::GetLoad(_) => NodeResponse::GetLoad(Box::default()),
+            NodeRequest::GetReport(_) => NodeResponse::GetReport(EncodedReport(NodeReport::default())),
             NodeRequest::DialBack(_) => NodeResponse::DialBack(true),
             NodeRequest::Metrics(_) => NodeResponse::Metrics(Box::new(NodeMetrics {
                 status: self.status(to),

@@ -9,13 +9,11 @@ use tokio::time::{Instant, timeout};
 use super::search::{Guest, Search};
 use crate::output::exit::{Code as Exit, Failure};
 use crate::output::render::note;
-use roundtable_client::invite::{Admission, Code, CodeError, RedeemError, redeem_noting};
+use roundtable_client::invite::{Admission, Code, CodeError, GivenCode, RedeemError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::sync::lock;
-use roundtable_net::{Ticket, canonical};
+use roundtable_net::canonical;
 
-/// How long to look for the machine that shows the code.
-const LIMIT: Duration = Duration::from_secs(30);
 /// How long to look before the user learns what was found.
 const SILENT_SEARCH: Duration = Duration::from_secs(4);
 /// Pause between two looks at that afterwards.
@@ -40,19 +38,18 @@ pub(crate) fn mistyped(given: &[Hidden<String>]) -> Option<Failure> {
     given.iter().any(|Hidden(text)| Code::resembles(text)).then(|| CodeError::Parts.into())
 }
 
-/// Replaces a code by the ticket that it stands for, which comes first then. Addresses beside it say where the other
-/// machine is; without them, multicast DNS finds it.
+/// Replaces a code by the ticket that it stands for, which comes first then. The address in it, or else those beside
+/// it, say where the other machine is; without any, multicast DNS finds it.
 pub(crate) async fn redeemed(
     mut given: Vec<Hidden<String>>,
     guest: Guest,
 ) -> Result<Vec<Hidden<String>>, Failure> {
-    let Some(index) = given.iter().position(|Hidden(text)| Code::looks_like(text)) else { return Ok(given) };
-    let code = given.remove(index).0.parse()?;
-    let addresses = addresses_among(&given, guest)?;
+    let Some(mut code) = GivenCode::take(&mut given, Code::looks_like)? else { return Ok(given) };
+    code.addresses = valid_among(code.addresses, guest)?;
     note("looking for the machine that shows this code");
-    let search = Search { guest, has_address: !addresses.is_empty() };
+    let search = Search { guest, has_address: !code.addresses.is_empty() };
     let sightings = Mutex::default();
-    let mut redeeming = std::pin::pin!(redeem_noting(code, &addresses, LIMIT, &sightings));
+    let mut redeeming = std::pin::pin!(code.redeem(&sightings));
     let mut pause = SILENT_SEARCH;
     let mut told = String::new();
     let found = loop {
@@ -76,14 +73,13 @@ pub(crate) async fn redeemed(
     Ok(given)
 }
 
-/// Fails if one of the texts that are no tickets can't be an address. A login goes on if another one can.
-fn addresses_among(given: &[Hidden<String>], guest: Guest) -> Result<Vec<String>, Failure> {
-    let texts = given.iter().map(|Hidden(text)| text).filter(|text| !Ticket::looks_like(text));
-    let (valid, invalid): (Vec<_>, Vec<_>) = texts.cloned().partition(|text| canonical(text).is_ok());
+/// Fails if one of these can't be an address. A login goes on if another one can.
+fn valid_among(texts: Vec<String>, guest: Guest) -> Result<Vec<String>, Failure> {
+    let (valid, invalid): (Vec<_>, Vec<_>) = texts.into_iter().partition(|text| canonical(text).is_ok());
     if let Some(error) = invalid.iter().find_map(|text| canonical(text).err()) {
         let message = format!(
-            "{error}. Write it as `roundtable invite` shows there, such as {} 192.168.1.7:7400. The code is still good.",
-            guest.option()
+            "{error}. Write it as `roundtable invite` shows there, such as 4-violin-harbor@192.168.1.7:7400. The code \
+             is still good."
         );
         if valid.is_empty() || guest == Guest::Node {
             return Err(Failure::new(Exit::Usage, message));
@@ -105,9 +101,8 @@ mod tests {
 
     #[test]
     fn what_can_be_no_address_is_refused_unless_a_login_has_another() {
-        let among = |texts: &[&str], guest| {
-            addresses_among(&texts.iter().map(|text| Hidden((*text).to_owned())).collect::<Vec<_>>(), guest)
-        };
+        let among =
+            |texts: &[&str], guest| valid_among(texts.iter().map(|&text| text.to_owned()).collect(), guest);
         for slip in ["http://10.0.0.1:7400", "http://db", "ann@db", "10.0.0.1/24"] {
             assert_eq!(among(&[slip], Guest::Login).expect_err(slip).code, Exit::Usage);
             assert_eq!(among(&[slip, "db"], Guest::Node).expect_err(slip).code, Exit::Usage);

@@ -145,11 +145,6 @@ impl Known {
         drop(self.save(self.current().map(|current| self.to_save(current, self.chosen_over()))));
     }
 
-    /// Takes back what was saved after this list was read.
-    pub(crate) fn take_back(&self) -> io::Result<()> {
-        Saved::write(self.saved.clone(), self.apart.as_deref(), self.last_login.as_ref())
-    }
-
     /// Saves the choice that follows from the arrival of `ours`. Returns what to tell the user if that is another swarm, or
     /// if a node has replaced the current one.
     pub(crate) fn arrive(&self, ours: &Swarm, arrival: Arrival) -> io::Result<Option<String>> {

@@ -4,8 +4,11 @@ use std::path::Path;
 
 use crate::local::settings::how_to_start;
 use crate::output::exit::{Code, Failure};
+use crate::output::spool::unwritten;
 use roundtable_client::connection::GIVE_A_TICKET;
+use roundtable_client::internal::ListingError;
 use roundtable_client::{ConnectError, Error, LockError, ScanError, StartError};
+use roundtable_core::access::Rights;
 
 /// An error of the library, with advice for the command line in place of that for programs.
 pub(crate) fn described(error: &ConnectError) -> String {
@@ -80,6 +83,15 @@ impl From<LockError> for Failure {
     }
 }
 
+impl From<ListingError> for Failure {
+    fn from(error: ListingError) -> Self {
+        match error {
+            ListingError::Scan(error) => error.into(),
+            ListingError::File(error) => unwritten(&error),
+        }
+    }
+}
+
 impl From<ScanError> for Failure {
     fn from(error: ScanError) -> Self {
         let code = match error {
@@ -129,7 +141,15 @@ impl From<Error> for Failure {
             ),
             Error::OtherSwarm => (Code::Unreachable, "nothing was changed"),
             Error::TimedOut => (Code::Unreachable, "nothing was changed. Try a longer --timeout."),
-            Error::Denied(_) | Error::Revoked => (
+            Error::Denied(Rights::Read(prefix) | Rights::Write(prefix)) if !prefix.is_empty() => (
+                Code::Failed,
+                "nothing was changed. The ticket reaches only its prefix, and changes keys only if it has write rights. Datasets, jobs and subscriptions need a ticket without a prefix. For another ticket, ask an admin of a node's machine to run `roundtable ticket` there.",
+            ),
+            Error::Revoked => (
+                Code::Failed,
+                "nothing was changed. For another ticket, ask an admin of a node's machine to run `roundtable ticket` there.",
+            ),
+            Error::Denied(_) => (
                 Code::Failed,
                 "nothing was changed. For another ticket, ask an admin of a node's machine to run `roundtable ticket --rights write` there. To manage the swarm, it needs --rights admin.",
             ),

@@ -4,6 +4,7 @@ pub(super) mod cause;
 pub(super) mod choice;
 pub(super) mod code;
 pub(super) mod current;
+pub(super) mod deletion;
 mod failures;
 pub(super) mod known;
 pub(super) mod logins;

@@ -10,6 +10,7 @@ use roundtable_client::report::view::plain_address;
 
 /// Unreached addresses that are named.
 const MAX_NAMED: usize = 3;
+const WITH_ADDRESS: &str = "the long form CODE@ADDRESS, which `roundtable invite` shows there";
 const SAME_NODE: &str = "The address must lead to the node that `roundtable invite` shows there.";
 
 /// What the code is to let in.
@@ -17,16 +18,6 @@ const SAME_NODE: &str = "The address must lead to the node that `roundtable invi
 pub(crate) enum Guest {
     Node,
     Login,
-}
-
-impl Guest {
-    /// The option for an address beside the code.
-    pub(super) fn option(self) -> &'static str {
-        match self {
-            Self::Node => "--join",
-            Self::Login => "--server",
-        }
-    }
 }
 
 /// What the user has typed. Advice never names that.
@@ -50,18 +41,10 @@ impl Search {
             [] if self.has_address => "the node at that address is slow to answer".to_owned(),
             [] => format!(
                 "no node answers by multicast. It doesn't cross routers or VPNs, a firewall may drop its UDP port \
-                 5353, or the node there runs without --lan. Run this again with {}.",
-                self.with_address()
+                 5353, or the node there runs without --lan. Run this again with {WITH_ADDRESS}."
             ),
             lines => lines.join("\n"),
         }
-    }
-
-    fn with_address(self) -> String {
-        format!(
-            "the address that `roundtable invite` shows there, as {} ADDRESS in addition to the code",
-            self.guest.option()
-        )
     }
 
     fn of_unreached(self, Unreached { address, fault, .. }: &Unreached) -> String {
@@ -92,10 +75,7 @@ impl Search {
         if self.has_address {
             return format!("{fact}. {check} {SAME_NODE}");
         }
-        format!(
-            "{fact}. {check} If its machine is not named here, run this again with {}.",
-            self.with_address()
-        )
+        format!("{fact}. {check} If its machine is not named here, run this again with {WITH_ADDRESS}.")
     }
 
     /// Why the search has ended without a ticket.
@@ -104,7 +84,8 @@ impl Search {
             RedeemError::NotFound { .. } if self.guest == Guest::Node => {
                 self.findings(sightings, now) + "\nA node that has joined before needs no code, so leave --join out for it."
             }
-            RedeemError::NotFound { .. } | RedeemError::Unreachable { .. } => self.findings(sightings, now),
+            RedeemError::NotFound { .. } => self.findings(sightings, now),
+            RedeemError::Unreachable { .. } => self.findings(sightings, now) + "\nThe code is still good.",
             RedeemError::WrongCode if self.has_address => {
                 format!("the code is wrong. Type the new one that the other machine shows. {SAME_NODE}")
             }
@@ -134,7 +115,7 @@ mod tests {
             for error in [not_found, RedeemError::WrongCode, RedeemError::TooManyGuesses] {
                 let said = search.why_not(&error, &sightings, now);
                 assert!(
-                    !["--server", "--join", "give", "multicast"].iter().any(|it| said.contains(it)),
+                    !["@ADDRESS", "with the address", "multicast"].iter().any(|it| said.contains(it)),
                     "{said}"
                 );
             }

@@ -94,6 +94,14 @@ impl Target {
         })
     }
 
+    /// Fails if one of these options is on the command line of `who`, which has a swarm of its own.
+    pub(crate) fn refuse_options(matches: &ArgMatches, options: &[&str], who: &str) -> Result<(), String> {
+        let given = options.iter().find(|it| matches.value_source(it) == Some(ValueSource::CommandLine));
+        given.map_or(Ok(()), |it| {
+            Err(format!("{who} has a swarm of its own: leave --{} out", it.replace('_', "-")))
+        })
+    }
+
     /// The same options for the swarm at this address or of this ticket.
     pub(crate) fn at(&self, server: String) -> Self {
         let swarm = self.sources.swarm.min(Source::Variable);
@@ -107,8 +115,24 @@ impl Target {
         Self { server: Vec::new(), swarm: swarm.to_owned(), sources, ..self.clone() }
     }
 
-    /// The same variables without the options `--swarm` and `--server`: what the next command of the user has.
-    pub(crate) fn without_options(&self) -> Self {
+    /// The name of the swarm to which variables would lead the user's next command, even if `current` were the current one.
+    pub(crate) fn overriding(&self, current: &Swarm) -> Option<String> {
+        let mut known = self.known();
+        known.assume(known.to_save(current, None));
+        known.last_login = current.login.clone().or(known.last_login);
+        // A script's own login beats the swarm of its parent.
+        let asked = Asked { parent: None, ..self.without_options().asked(&known).ok()? };
+        // Without any choice, the next command fails, which is safe.
+        let choice = choose(&mut known, asked).ok()?;
+        let is_other = match (choice.reached(), current.id) {
+            (Some(reached), Some(id)) => reached != id,
+            _ => choice.name != current.name,
+        };
+        is_other.then_some(choice.name)
+    }
+
+    /// The same variables without the options `--swarm` and `--server`.
+    fn without_options(&self) -> Self {
         let mut next = self.clone();
         if self.sources.swarm == Source::Option {
             next.sources.swarm = Source::Unset;
@@ -136,16 +160,20 @@ impl Target {
 
     /// The swarm that these options mean, and the list that it was chosen from.
     pub(crate) fn choose(&self) -> Result<(Choice, Known), Failure> {
+        let mut known = self.known();
+        let asked = self.asked(&known)?;
+        Ok((choose(&mut known, asked)?, known))
+    }
+
+    fn asked(&self, known: &Known) -> Result<Asked, Failure> {
         let servers = given(&self.server)?;
         if has_code(&servers) {
             let message = "a code is good for one use. `roundtable login CODE` remembers the swarm.";
             return Err(Failure::new(Code::Usage, message));
         }
-        let mut known = self.known();
-        let (parent, source) = self.parent(&known);
+        let (parent, source) = self.parent(known);
         let swarm = (source > Source::Unset).then(|| (self.swarm.clone(), source));
-        let asked = Asked { swarm, servers: (servers, self.sources.server), secret: secret(self)?, parent };
-        Ok((choose(&mut known, asked)?, known))
+        Ok(Asked { swarm, servers: (servers, self.sources.server), secret: secret(self)?, parent })
     }
 
     /// The record of this machine's service for the swarm, if it has one.

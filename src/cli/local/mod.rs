@@ -1,5 +1,6 @@
 //! This machine: its directories, files and signals.
 
+pub(super) mod backup_file;
 mod console_text;
 pub(super) mod directories;
 pub(super) mod inherited;

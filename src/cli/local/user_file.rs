@@ -7,6 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use tokio::io::AsyncWriteExt as _;
 
 use super::console_text::ConsoleText;
@@ -102,6 +103,10 @@ impl UserFile {
         // A rename would replace a write-protected file too.
         let replaced = match File::options().write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            // A program that runs may be replaced, but not overwritten.
+            Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy => {
+                (readers == Readers::AsBefore).then_some(File::open(&path)?)
+            }
             Err(_) if readers == Readers::OwnerOfTicket && holds_ticket(&path) => None,
             found => (readers == Readers::AsBefore).then_some(found?),
         };
@@ -131,6 +136,17 @@ impl UserFile {
         written.map_err(|error| self.failure(&error))
     }
 
+    /// As [`write`](Self::write), but without the copy that tokio makes for its thread.
+    pub(crate) async fn write_block(&mut self, block: Bytes) -> Result<(), Failure> {
+        if self.console.is_some() {
+            return self.write(&block).await;
+        }
+        self.flush().await?;
+        let mut file = os::duplicate(&self.file).map_err(|error| self.failure(&error))?;
+        let written = spawn_blocking(move || file.write_all(&block)).await;
+        written.map_err(io::Error::other).flatten().map_err(|error| self.failure(&error))
+    }
+
     /// Waits until all that was written has reached the system.
     pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
         self.file.flush().await.map_err(|error| self.failure(&error))
@@ -156,6 +172,9 @@ impl UserFile {
         let new = self.file.try_clone().await.map_err(|error| self.failure(&error))?.into_std().await;
         // A new file could lose a link or a right of the old one.
         let kept = self.replaced.take().filter(|old| !take_rights(&new, old).unwrap_or(false));
+        // This fails for a program that runs, before anything has changed.
+        let kept = kept.map(|_| File::options().write(true).open(&self.path)).transpose();
+        let kept = kept.map_err(|error| self.failure(&error))?;
         or_plain_sync(&new, self.file.sync_all().await).map_err(|error| self.failure(&error))?;
         signals::check()?;
         // Nothing is awaited from here on, so the commit cannot be cancelled halfway. While an old file is overwritten,

@@ -17,13 +17,15 @@ const SWARM: &str = "ROUNDTABLE_SWARM";
 /// The variables with which `up --background` passes its own options to the node's process.
 const OF_BACKGROUND: [&str; 2] = ["ROUNDTABLE_JOIN", "ROUNDTABLE_SECRET"];
 /// The other variables that lead a command to a swarm, or give a node the data or the ports of one.
-const OF_ACCOUNT: [&str; 14] = [
+const OF_ACCOUNT: [&str; 16] = [
     SERVER,
     SWARM,
     "ROUNDTABLE_SECRET_FILE",
     "ROUNDTABLE_RUNTIME_DIR",
     "ROUNDTABLE_DATA_DIR",
     "ROUNDTABLE_RESTORE",
+    "ROUNDTABLE_TAKE_OVER",
+    "ROUNDTABLE_TICKETS",
     "ROUNDTABLE_EXPECT",
     "ROUNDTABLE_LAN",
     "ROUNDTABLE_OPEN",

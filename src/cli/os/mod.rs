@@ -24,6 +24,8 @@ pub(crate) use windows::*;
 const SILENT_WAIT: Duration = Duration::from_secs(5);
 /// Time between two checks whether a command that is being ended is gone.
 const END_CHECK: Duration = Duration::from_millis(10);
+/// Processes that outlive their command by less than this are no leftovers: a `tee` may only write its last lines.
+const LINGER: Duration = Duration::from_secs(1);
 /// A process that keeps deadlines reads the clock this often: timers stand still while the machine sleeps.
 const TICK: Duration = Duration::from_millis(50);
 

@@ -46,7 +46,7 @@ pub(crate) fn pattern_hint(prefix: &[u8], scan: &str) -> Option<String> {
     let (before, _) = typed.split_once('*')?;
     let meant =
         if before.is_empty() { String::new() } else { format!(" '{}'", before.replace('\'', r"'\''")) };
-    Some(format!("no key begins with `{typed}`: this is a prefix, not a pattern; try `{scan}{meant}`"))
+    Some(format!("nothing begins with `{typed}`: this is a prefix, not a pattern; try `{scan}{meant}`"))
 }
 
 #[cfg(test)]

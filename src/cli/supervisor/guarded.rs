@@ -93,6 +93,23 @@ impl GuardedCommand<'_> {
         self.command.reap_as_first_process();
     }
 
+    /// For a command that must run only once in the swarm: what it leaves running would run beside its successor.
+    pub(crate) fn end_leftovers(&mut self) {
+        self.command.end_leftovers();
+    }
+
+    /// What to tell the user if the command has left processes running.
+    pub(crate) fn leftovers(&self) -> Option<String> {
+        let names = self.command.leftovers();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the command has exited, and left {} running. That was stopped, because it would run beside the next \
+                 holder. Keep the server in the foreground, as with `exec` or `wait` in its script",
+                names.join(", ")
+            )
+        })
+    }
+
     /// See [`Running::signal`].
     pub(crate) fn signal(&mut self, signal: Signal) {
         self.command.signal(signal);

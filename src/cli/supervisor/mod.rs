@@ -17,7 +17,7 @@ use crate::os::{self, NotRun};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Format;
 pub(crate) use guarded::{GuardedCommand, Launch};
-pub(crate) use hook::{HookRun, HookRuns, run_hook};
+pub(crate) use hook::{Hook, HookRun, HookRuns, run_hook};
 
 /// A shell's exit codes for a command that cannot be run, and for one that does not exist.
 const CANNOT_RUN: u8 = 126;

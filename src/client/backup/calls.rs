@@ -82,7 +82,8 @@ impl Client {
     /// Versions and fencing tokens continue above all that the other swarm has issued. Locks wait for the longest lease in
     /// the backup, and at least for the default one: see [`Client::skip_lock_delay`].
     ///
-    /// The time since the backup counts against each time to live, by this machine's wall clock.
+    /// The time since the backup counts against each time to live, by this machine's wall clock, unless the client
+    /// is [ignoring it](Client::ignoring_time_off).
     ///
     /// Keys that another client writes during the restore keep that client's value. After an
     /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
@@ -98,9 +99,19 @@ impl Client {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
+        let mode = RestoreMode::Stranger { is_secret_given: false };
         self.internal()
-            .restore_as(file, RestoreMode::Stranger { is_secret_given: false }, TimeOff::Counted, progress)
+            .restore_as(file, mode, TimeOff::ignored_if(self.options.ignores_time_off), progress)
             .await
+    }
+
+    /// A clone whose [`restore`](Client::restore) and [`take_over`](Client::take_over) give each key the time to live that it
+    /// had in the backup, as `roundtable restore --ignore-time-off` does. Use it if a clock was wrong.
+    #[must_use]
+    pub fn ignoring_time_off(&self) -> Self {
+        let mut client = self.clone();
+        client.options.ignores_time_off = true;
+        client
     }
 }
 

@@ -9,7 +9,7 @@ use super::file::{Section, Writer};
 use super::{BackupError, BackupReader, FileError, RestoreError};
 use crate::datasets::{Dataset, DatasetError, is_temporary};
 use crate::handle::Client;
-use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_core::dataset::{Format, SCRIPT_PREFIX};
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
 
@@ -96,6 +96,45 @@ pub(super) async fn copy_one<W: AsyncWrite + Unpin + Send>(
     Ok(writer.section(&Section::EndOfDataset).await?)
 }
 
+/// The datasets of a verified file.
+impl<F: AsyncRead + AsyncSeek + Unpin> BackupReader<'_, F> {
+    /// The names that have a prefix.
+    pub async fn dataset_names(&mut self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, FileError> {
+        let mut names = Vec::new();
+        for at in self.index.datasets.clone() {
+            names.extend(Some(self.dataset_at(at).await?.0).filter(|name| name.starts_with(prefix)));
+        }
+        Ok(names)
+    }
+
+    /// Goes to the first block of a dataset, and returns its format. `None`: the file doesn't have it.
+    pub async fn find_dataset(&mut self, name: &[u8]) -> Result<Option<Format>, FileError> {
+        for at in self.index.datasets.clone() {
+            let (found, format) = self.dataset_at(at).await?;
+            if found == name {
+                return Ok(Some(format));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next block of that dataset; `None` after the last.
+    pub async fn next_block(&mut self) -> Result<Option<Vec<u8>>, FileError> {
+        match self.section().await? {
+            Some(Section::Block(block)) => Ok(Some(block)),
+            Some(Section::EndOfDataset) => Ok(None),
+            _ => Err(CHANGED),
+        }
+    }
+
+    async fn dataset_at(&mut self, at: u64) -> Result<(Vec<u8>, Format), FileError> {
+        match self.section_at(at).await? {
+            Some(Section::Dataset(name, format)) => Ok((name, format)),
+            _ => Err(CHANGED),
+        }
+    }
+}
+
 /// Creates the datasets and scripts of a verified file. One whose name exists stays as it is.
 pub(super) async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client,
@@ -103,18 +142,16 @@ pub(super) async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
 ) -> Result<Copied, RestoreError> {
     let mut copied = Copied::default();
     for at in std::mem::take(&mut reader.index.datasets) {
-        let Some(Section::Dataset(name, format)) = reader.section_at(at).await? else {
-            return Err(CHANGED.into());
-        };
+        let (name, format) = reader.dataset_at(at).await?;
         let written = async {
             let mut writer = client.dataset(name.clone()).create(format).await?;
             loop {
-                match reader.section().await {
-                    Ok(Some(Section::Block(block))) => writer.write(&block).await?,
-                    Ok(Some(Section::EndOfDataset)) => return writer.finish().await.map(|_| Ok(())),
-                    other => {
+                match reader.next_block().await {
+                    Ok(Some(block)) => writer.write(&block).await?,
+                    Ok(None) => return writer.finish().await.map(|_| Ok(())),
+                    Err(error) => {
                         writer.abort().await;
-                        return Ok(Err(other.err().unwrap_or(CHANGED)));
+                        return Ok(Err(error));
                     }
                 }
             }

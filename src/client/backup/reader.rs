@@ -319,17 +319,6 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
         Ok(state)
     }
 
-    /// The number of datasets whose names have a prefix.
-    pub async fn count_datasets(&mut self, prefix: &[u8]) -> Result<u64, FileError> {
-        let mut count = 0;
-        for at in self.index.datasets.clone() {
-            count += u64::from(
-                matches!(self.section_at(at).await?, Some(Section::Dataset(name, _)) if name.starts_with(prefix)),
-            );
-        }
-        Ok(count)
-    }
-
     async fn bytes_at(&mut self, extent: &Range<u64>) -> Result<Vec<u8>, FileError> {
         self.seek(extent.start).await?;
         self.take(extent.end - extent.start).await

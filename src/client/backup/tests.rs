@@ -470,3 +470,17 @@ async fn no_backup_has_a_write_without_those_before_it_and_no_writer_waits_for_l
         () = writes => unreachable!("they never end"),
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_expired_since_the_backup_comes_back_only_if_the_time_off_is_ignored() {
+    const TTL: Duration = Duration::from_millis(500);
+    let old = swarm_with(1).await;
+    old.put_with_ttl("short", "v", TTL).await.unwrap();
+    let (file, _) = backup_of(&old).await.unwrap();
+    // The age of a backup goes by the wall clock, which the test can't pause.
+    std::thread::sleep(TTL);
+
+    let new = || Net::of(NEW, 8).client_drawing(2);
+    assert_eq!(put_back(&new(), &file).await.unwrap().expired, Some(1));
+    assert_eq!(put_back(&new().ignoring_time_off(), &file).await.unwrap().expired, Some(0));
+}

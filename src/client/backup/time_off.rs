@@ -19,7 +19,12 @@ impl TimeOff {
 
     /// The age of this backup. It stays 0 if it is ignored, or the backup has no date.
     pub fn since(self, backup: &BackupContents) -> BackupAge {
-        BackupAge { taken_ms: backup.taken_ms.filter(|_| self == Self::Counted) }
+        self.since_date(backup.taken_ms)
+    }
+
+    /// The same for anything else that may have a date, such as a line of an export.
+    pub fn since_date(self, unix_ms: Option<u64>) -> BackupAge {
+        BackupAge { taken_ms: unix_ms.filter(|_| self == Self::Counted) }
     }
 }
 
@@ -38,6 +43,11 @@ impl BackupAge {
         else {
             return true;
         };
+        self.shorten(left)
+    }
+
+    /// The same for the milliseconds that are `left` of a time to live.
+    pub fn shorten(self, left: &mut u64) -> bool {
         let age = self.taken_ms.map_or(0, |taken| Clock::unix_ms().saturating_sub(taken));
         let is_alive = *left > age;
         *left = left.saturating_sub(age).max(1);

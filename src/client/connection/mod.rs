@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::handle::Client;
+use crate::invite::{Code, GivenCode};
 use crate::report::namesakes::stranger;
 use crate::report::view::plain_address;
 use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
@@ -82,6 +83,10 @@ impl ConnectionBuilder {
     ///
     /// With a ticket, the connection enters only the ticket's swarm, a swarm into which that has dissolved, or a restored
     /// copy of it.
+    ///
+    /// A code from `roundtable invite` works once, so save the [ticket](Connection::received_ticket) that it brings. The
+    /// search for `4-violin-harbor` takes up to 30 s before the timeout begins, and 9 s for `4-violin-harbor@192.168.1.7:7400`.
+    /// If the connection fails after that exchange, the next attempt needs a new code.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(|address| Hidden(address.into())).collect();
         self
@@ -129,6 +134,14 @@ impl ConnectionBuilder {
         None
     }
 
+    /// Replaces a code in `join` by its ticket, and returns that.
+    async fn redeem_code(&mut self) -> Result<Option<Hidden<String>>, StartError> {
+        let Some(code) = GivenCode::take(&mut self.join, Code::is_certain)? else { return Ok(None) };
+        let ticket = boxed(code.ticket()).await?;
+        self.join.insert(0, ticket.clone());
+        Ok(Some(ticket))
+    }
+
     /// In a sandbox, a program that looks for its swarm on this machine gets the sandbox's swarm, unless it has started
     /// its own there. So it needs no change for a test.
     fn apply_sandbox(&mut self) {
@@ -154,6 +167,11 @@ impl ConnectionBuilder {
     /// As [`connect`](Self::connect). With [`ConnectError::Unreachable`], it sets the `cause`, if one is known.
     #[doc(hidden)]
     pub async fn connect_noting(mut self, cause: &mut Option<Cause>) -> Result<Connection, ConnectError> {
+        let received_ticket = self.redeem_code().await?;
+        Ok(Connection { received_ticket, ..self.reach(cause).await? })
+    }
+
+    async fn reach(mut self, cause: &mut Option<Cause>) -> Result<Connection, ConnectError> {
         let began = Instant::now();
         let followed = self.apply_login().await;
         self.apply_sandbox();
@@ -227,13 +245,8 @@ impl ConnectionBuilder {
             reached?;
         } else {
             net.shutdown().await;
-            for reason in reasons.iter_mut().filter(|_| !has_secret) {
-                *reason = reason.replace(STRANGER, &format!("{NEEDS_SECRET} {GIVE_A_TICKET}"));
-            }
             *cause = net.dial_failure();
-            reasons.dedup();
-            reasons.truncate(MAX_REASONS);
-            return Err(ConnectError::Unreachable { swarm, reasons });
+            return Err(unreachable(swarm, reasons, has_secret));
         }
         let client = new_client(net.clone());
         enter_swarm_of(&tickets, &client, &net, began + self.timeout).await?;
@@ -251,8 +264,19 @@ impl ConnectionBuilder {
                 events,
             )));
         }
-        Ok(Connection { net, client, local, is_local: self.join.is_empty(), _following: following })
+        let is_local = self.join.is_empty();
+        Ok(Connection { net, client, local, is_local, received_ticket: None, _following: following })
     }
+}
+
+/// The error of a client that no node has let in, for these reasons.
+fn unreachable(swarm: String, mut reasons: Vec<String>, has_secret: bool) -> ConnectError {
+    for reason in reasons.iter_mut().filter(|_| !has_secret) {
+        *reason = reason.replace(STRANGER, &format!("{NEEDS_SECRET} {GIVE_A_TICKET}"));
+    }
+    reasons.dedup();
+    reasons.truncate(MAX_REASONS);
+    ConnectError::Unreachable { swarm, reasons }
 }
 
 /// Binds a new client to the swarm of its tickets. Fails if only another swarm responds `until` then. A node without
@@ -354,6 +378,7 @@ pub struct Connection {
     client: Client,
     local: Vec<NodeId>,
     is_local: bool,
+    received_ticket: Option<Hidden<String>>,
     _following: JoinSet<()>,
 }
 
@@ -374,6 +399,12 @@ impl Connection {
     /// A client of the swarm. This is as cheap as a clone: all share one session.
     pub fn client(&self) -> Client {
         self.client.internal().for_new_caller()
+    }
+
+    /// The ticket that the connection has got for a [code](ConnectionBuilder::join). Keep it secret, and give it to the next
+    /// connection in place of the code.
+    pub fn received_ticket(&self) -> Option<&str> {
+        self.received_ticket.as_ref().map(|ticket| ticket.0.as_str())
     }
 
     /// A node that the connection is currently linked with, if any.

@@ -9,6 +9,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
 
+use crate::invite::{CodeError, RedeemError};
 use crate::jobs::ProgramsError;
 use roundtable_net::{Interfaces, NetError, Ticket, TicketError};
 
@@ -154,6 +155,12 @@ pub enum StartError {
     /// Labels that are not allowed.
     #[error(transparent)]
     Label(#[from] roundtable_wire::LabelError),
+    /// A mistyped code of an invitation.
+    #[error("bad code: {0}")]
+    Code(#[from] CodeError),
+    /// A code was not exchanged for a ticket.
+    #[error("not let in: {0}")]
+    NotLetIn(#[from] RedeemError),
 }
 
 impl StartError {

@@ -30,7 +30,8 @@ impl Client {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        self.internal().restore_as(file, RestoreMode::take_over(), TimeOff::Counted, progress).await
+        let time_off = TimeOff::ignored_if(self.options.ignores_time_off);
+        self.internal().restore_as(file, RestoreMode::take_over(), time_off, progress).await
     }
 }
 

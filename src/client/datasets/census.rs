@@ -35,6 +35,8 @@ pub enum Evidence {
 pub struct Census {
     /// The datasets that lack copies, or can't be read.
     pub flawed: Vec<FlawedDataset>,
+    /// For each dataset that was counted, the fewest copies of any block. `None`: it is empty.
+    pub copies: BTreeMap<DatasetId, Option<usize>>,
     /// How many blocks each set of members holds. A block with enough copies on its replicas may have more.
     pub holders: BTreeMap<Vec<NodeId>, u64>,
     /// The members that have not responded, and so count as holding nothing.
@@ -151,6 +153,7 @@ impl Counter<'_> {
                 }
                 self.census.flawed.push(flawed);
             }
+            self.census.copies.insert(id, manifest.block_ids().map(|block| holders[&block].len()).min());
             for block in manifest.block_ids() {
                 *self.census.holders.entry(holders[&block].iter().copied().collect()).or_default() += 1;
             }

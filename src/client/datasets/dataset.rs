@@ -8,8 +8,9 @@ use futures::Stream;
 use super::{BlockTransfer, DatasetReader, DatasetWriter};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, failure};
+use crate::report::view::name;
 use crate::routing::call::unexpected;
-use roundtable_core::dataset::{CutError, Format, Manifest};
+use roundtable_core::dataset::{CutError, Format, MAX_BLOCKS, MAX_DATASET_BYTES, Manifest};
 use roundtable_core::id::{DatasetId, NodeId, Version};
 use roundtable_net::Rpc;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
@@ -118,7 +119,8 @@ impl Dataset {
     }
 
     /// Starts to write the dataset. It becomes visible, complete and immutable, when [`DatasetWriter::finish`]
-    /// succeeds. The timeout of each block is 30 s, or the client's deadline if that is longer.
+    /// succeeds. It fails if the nodes don't take a block for 30 s, or for the client's deadline if that is longer. A slow
+    /// or busy link only makes it take longer.
     ///
     /// # Errors
     /// [`DatasetError::Exists`] if a dataset of this name exists; or if the swarm does not answer.
@@ -173,7 +175,8 @@ impl Dataset {
         DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format, Some(replaces)).await
     }
 
-    /// Starts to read the dataset. The client's deadline applies to each block.
+    /// Starts to read the dataset. It fails if the nodes lack a block, or send nothing of it, for the client's deadline. A
+    /// slow or busy link only makes it take longer.
     ///
     /// # Errors
     /// [`DatasetError::NotFound`] if the dataset does not exist; or if the swarm does not answer.
@@ -255,7 +258,7 @@ pub enum DatasetError {
     #[error("the record is not valid in the format {0}")]
     Record(Format),
     /// The data is longer than a dataset can be. No dataset was created.
-    #[error("the data has more than {} blocks", roundtable_core::dataset::MAX_BLOCKS)]
+    #[error("the data is too long: a dataset has at most {} GiB, in {MAX_BLOCKS} blocks", MAX_DATASET_BYTES >> 30)]
     TooLong,
     /// The partition of the name has reached its limit of datasets. No dataset was created.
     #[error(
@@ -274,7 +277,7 @@ pub enum DatasetError {
         /// Why a node refused it.
         reason: Option<BlockRefusal>,
     },
-    /// No reachable node returned a block before the deadline.
+    /// For the deadline, the nodes have lacked a block or have been unreachable.
     #[error("block {number} was not found on any reachable node")]
     BlockMissing {
         /// The block's number in the dataset.
@@ -304,6 +307,15 @@ pub enum DatasetError {
         "the dataset is stored as bytes, without records: it has a line above 1 MiB, or was written as bytes"
     )]
     NoRecords,
+    /// A node that may have a block is reachable, but has sent nothing of it for the deadline. No other node has sent it.
+    #[error("block {number} did not arrive: the node {} is reachable, but doesn't send it", name(*node))]
+    #[non_exhaustive]
+    BlockStalled {
+        /// The block's number in the dataset.
+        number: u32,
+        /// One such node.
+        node: NodeId,
+    },
 }
 
 impl DatasetError {
@@ -320,6 +332,7 @@ impl DatasetError {
                 other,
                 Self::NotKept { .. }
                     | Self::BlockMissing { .. }
+                    | Self::BlockStalled { .. }
                     | Self::Dissolved
                     | Self::Removed
                     | Self::Replaced

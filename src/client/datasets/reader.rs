@@ -5,40 +5,45 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::{Stream, stream};
 use tokio::io::{AsyncRead, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
+use super::fetch::Reading;
 use super::writer::joined;
 use super::{BlockTransfer, DatasetError};
 use crate::handle::Error;
 use roundtable_core::dataset::{BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::id::Version;
 
-/// Blocks that one reader fetches in parallel.
+/// Blocks that one reader fetches in parallel, if the client has room for them.
 const READ_AHEAD: usize = 4;
-/// While a block is not found, the time between two checks that its dataset still exists.
-const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads a dataset; created by [`Dataset::read`](super::Dataset::read).
 ///
 /// It is an [`AsyncRead`], so [`tokio::io::copy`] writes it to a file. An I/O error then holds a [`DatasetError`].
 pub struct DatasetReader {
     transfer: Arc<BlockTransfer>,
-    name: Arc<[u8]>,
+    reading: Arc<Reading>,
     version: Version,
     summary: DatasetSummary,
     /// The blocks that are not asked for yet, each with the part that is wanted.
     wanted: VecDeque<(BlockInfo, Range<usize>)>,
-    /// One task for each block, in order.
-    fetching: VecDeque<JoinSet<Result<Bytes, DatasetError>>>,
+    /// The blocks that are asked for, in order.
+    fetching: VecDeque<Asked>,
     /// The rest of the block that [`AsyncRead`] has begun.
     unread: Bytes,
     failure: Option<DatasetError>,
+}
+
+struct Asked {
+    task: JoinSet<Result<Bytes, DatasetError>>,
+    /// `None`: the reader was already waiting for the block.
+    _read_ahead: Option<OwnedSemaphorePermit>,
 }
 
 impl DatasetReader {
@@ -50,7 +55,7 @@ impl DatasetReader {
     ) -> Self {
         Self {
             transfer,
-            name: name.into(),
+            reading: Arc::new(Reading { name, is_small: manifest.blocks.len() <= READ_AHEAD }),
             version,
             summary: manifest.summary(),
             wanted: manifest.blocks.iter().map(|block| (*block, 0..block.length as usize)).collect(),
@@ -103,16 +108,18 @@ impl DatasetReader {
         if !self.unread.is_empty() {
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.unread))));
         }
-        while self.fetching.len() < READ_AHEAD
-            && let Some((info, part)) = self.wanted.pop_front()
-        {
-            let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
+        while self.fetching.len() < READ_AHEAD {
+            let is_ahead = !self.fetching.is_empty();
+            let room = is_ahead.then(|| self.transfer.client.shared.blocks.read_ahead()).flatten();
+            let Some((info, part)) = self.wanted.pop_front_if(|_| !is_ahead || room.is_some()) else { break };
+            let (transfer, reading) = (Arc::clone(&self.transfer), Arc::clone(&self.reading));
             let block = BlockId { dataset: self.summary.id, number: info.number };
-            let fetched = async move { Ok(fetch(&transfer, &name, block, info).await?.slice(part)) };
-            self.transfer.client.spawn_in(self.fetching.push_back_mut(JoinSet::new()), fetched);
+            let fetched = async move { Ok(transfer.get_of(Some(&reading), block, info).await?.slice(part)) };
+            let asked = self.fetching.push_back_mut(Asked { task: JoinSet::new(), _read_ahead: room });
+            self.transfer.client.spawn_in(&mut asked.task, fetched);
         }
         let Some(next) = self.fetching.front_mut() else { return Poll::Ready(None) };
-        let block = ready!(next.poll_join_next(context)).map_or(Err(Error::Closed.into()), joined);
+        let block = ready!(next.task.poll_join_next(context)).map_or(Err(Error::Closed.into()), joined);
         self.fetching.pop_front();
         if let Err(error) = &block {
             self.failure = Some(error.clone());
@@ -134,30 +141,6 @@ impl AsyncRead for DatasetReader {
             into.put_slice(&this.unread.split_to(into.remaining().min(this.unread.len())));
         }
         Poll::Ready(Ok(()))
-    }
-}
-
-/// Fetches a block. While no node has it, finds out whether its dataset has been removed or replaced.
-async fn fetch(
-    transfer: &BlockTransfer,
-    name: &[u8],
-    block: BlockId,
-    info: BlockInfo,
-) -> Result<Bytes, DatasetError> {
-    let client = &transfer.client;
-    let deadline = client.internal().now() + client.internal().deadline();
-    loop {
-        let until = deadline.min(client.internal().now() + REMOVAL_INTERVAL);
-        let missing = match transfer.get_until(block, info, until, deadline).await {
-            Err(missing @ DatasetError::BlockMissing { .. }) => missing,
-            result => return result,
-        };
-        match client.with_deadline(REMOVAL_INTERVAL).dataset(name).info().await {
-            Ok(None) => return Err(DatasetError::Removed),
-            Ok(Some(found)) if found.summary.id != block.dataset => return Err(DatasetError::Replaced),
-            _ if client.internal().now() >= deadline => return Err(missing),
-            _ => {}
-        }
     }
 }
 

@@ -186,12 +186,12 @@ impl BlockTransfer {
         block: BlockId,
         info: BlockInfo,
     ) -> Result<(), DatasetError> {
+        let needed = Placement::majority(placement.replicas(block).len());
+        let not_kept = |reason| DatasetError::NotKept { stored: 0, needed, reason };
         match self.get(block, info).await {
             Ok(bytes) => self.put(block, name, info.checksum, &bytes).await,
-            Err(DatasetError::BlockMissing { .. }) => {
-                let needed = Placement::majority(placement.replicas(block).len());
-                Err(DatasetError::NotKept { stored: 0, needed, reason: Some(BlockRefusal::NoBlock) })
-            }
+            Err(DatasetError::BlockMissing { .. }) => Err(not_kept(Some(BlockRefusal::NoBlock))),
+            Err(DatasetError::BlockStalled { .. }) => Err(not_kept(None)),
             Err(error) => Err(error),
         }
     }

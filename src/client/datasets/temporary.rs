@@ -29,25 +29,39 @@ pub struct Temporary {
     pub input: Vec<u8>,
     /// The name of the dataset with its output.
     pub output: Vec<u8>,
+    folder: String,
 }
 
 impl Temporary {
-    /// Gives `work` new names, and removes their datasets afterwards. The command is `sort` or `run`.
-    pub async fn during<T>(client: &Client, command: &str, work: impl AsyncFnOnce(&Self) -> T) -> T {
-        let folder = format!(".{command}/{:016x}{LEASED}", rand::random::<u64>());
+    /// The command is `sort` or `run`, and the id is random.
+    pub(crate) fn new(command: &str, id: u64) -> Self {
+        let folder = format!(".{command}/{id:016x}{LEASED}");
         let [input, output] = ["input", "output"].map(|name| format!("{folder}/{name}").into_bytes());
         debug_assert_eq!(folder_of(&input), Some(&*folder));
-        let names = Self { input, output };
+        Self { input, output, folder }
+    }
+
+    /// Gives `work` new names, and removes their datasets afterwards. The command is `sort` or `run`.
+    pub async fn during<T>(client: &Client, command: &str, work: impl AsyncFnOnce(&Self) -> T) -> T {
+        let names = Self::new(command, rand::random());
+        names.own_during(client, Box::pin(work(&names))).await
+    }
+
+    /// Owns the datasets until `work` is done, and then removes them.
+    pub(crate) async fn own_during<T>(&self, client: &Client, work: impl Future<Output = T>) -> T {
         let done = tokio::select! {
             biased;
-            done = Box::pin(work(&names)) => done,
-            never = claim(client, &folder) => match never {},
+            done = work => done,
+            never = claim(client, &self.folder) => match never {},
         };
-        // They may not exist. The members remove what cannot be removed now.
-        let input = client.dataset(names.input);
-        let output = client.dataset(names.output);
-        drop(tokio::join!(input.remove(), output.remove()));
+        self.remove(client).await;
         done
+    }
+
+    /// The datasets may not exist. The members remove what cannot be removed now.
+    pub(crate) async fn remove(&self, client: &Client) {
+        let [input, output] = [&self.input, &self.output].map(|name| client.dataset(name.clone()));
+        drop(tokio::join!(input.remove(), output.remove()));
     }
 }
 

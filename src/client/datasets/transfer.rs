@@ -1,6 +1,5 @@
-//! Sends one block to its replicas, fetches it from one of them, or asks a member which blocks it has.
+//! Sends one block to its replicas, or asks a member which blocks it has.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,7 +12,8 @@ use super::{DatasetError, Evidence, Placement};
 use crate::handle::{Client, Error};
 use crate::layout::Layout;
 use roundtable_core::access::Rights;
-use roundtable_core::dataset::{BlockId, BlockInfo};
+use roundtable_core::backoff::Backoff;
+use roundtable_core::dataset::BlockId;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -25,19 +25,25 @@ use roundtable_wire::{
 
 /// A placement older than this is refreshed before the next block.
 const PLACEMENT_TTL: Duration = Duration::from_secs(2);
-/// Timeout for storing a block, unless the client's deadline is longer: it is up to 1 MiB, and durable nodes sync it.
+/// For how long the replicas of a block may fail to take it, unless the client's deadline is longer.
 const PUT_LIMIT: Duration = Duration::from_secs(30);
 /// The same for a block of a scratch dataset. No other node stands in for its only replica, so its writer begins anew.
 const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
-/// The longest that a block may be on its way through a slow link.
-pub const BLOCK_LIMIT: Duration = Duration::from_secs(120);
+/// The longest that a block may be on its way. Only a link that keeps delivering gets that time.
+pub const BLOCK_LIMIT: Duration = Duration::from_hours(1);
+/// For how long the nodes may refuse a block as busy, before that counts as a failure.
+pub(super) const BUSY_LIMIT: Duration = Duration::from_mins(10);
+/// The pauses between the rounds through the nodes, and between the requests to one that is busy.
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(PAUSE, Duration::from_millis(500));
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The first pause for a node that has no link yet. On a LAN, a link takes a few milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 /// Longest time with one placement before it is refreshed.
 pub(super) const ROUND_LIMIT: Duration = Duration::from_secs(10);
-/// How long to wait for one node to return a block before the next is asked.
+/// The least time for the replicas to take a block, also if its deadline has passed while it waited for its turn.
+const MIN_ROUND: Duration = Duration::from_secs(1);
+/// How long a node without a link has to confirm blocks.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// How long to wait for the last replicas once a majority has a block: otherwise they get it from the other replicas.
 pub const LAGGARD_GRACE: Duration = Duration::from_millis(200);
@@ -88,47 +94,74 @@ impl BlockTransfer {
         checksum: u32,
         bytes: &Bytes,
     ) -> Result<(), DatasetError> {
+        let (client, uploads) = (self.client.internal(), &self.client.shared.blocks.uploads);
         let least = if block.dataset.is_scratch() { SCRATCH_PUT_LIMIT } else { PUT_LIMIT };
-        let deadline = self.client.internal().now() + self.client.internal().deadline().max(least);
+        let (limit, asked_at) = (client.deadline().max(least), client.now());
+        let (_permit, excused) = uploads.admit(bytes.len(), asked_at).await;
+        let began = asked_at + excused;
+        let mut deadline = began + limit;
+        // Then no block has arrived for a whole deadline, and this one must not keep the next waiting as long.
+        let is_late = client.now() >= deadline;
         let copy = BlockCopy { block, name: name.to_vec(), checksum, bytes: bytes.clone() };
-        let mut fresh = false;
+        let (mut backoff, mut fresh) = (RETRY_BACKOFF, false);
         loop {
             let placement = self.placement(fresh).await?;
             let replicas = placement.replicas(block);
             let needed = Placement::majority(replicas.len());
-            let is_chained = !fresh && replicas.len() > 1 && placement.level.passes_blocks();
-            if is_chained && self.pass(&placement, &copy, replicas, needed).await.len() >= needed {
-                return Ok(());
-            }
-            let until = deadline.min(self.client.internal().now() + ROUND_LIMIT);
-            let put = |node: &NodeId| self.ask_until(&placement, *node, copy.clone().into(), until);
-            let mut puts: FuturesUnordered<_> = replicas.iter().map(put).collect();
-            let mut stored = 0;
-            let mut reason = None;
-            let linked = self.client.internal().rpc().linked();
-            let linked = replicas.iter().filter(|node| linked.contains(node)).count();
-            // Once a majority has it, don't wait for unlinked replicas.
-            while stored < needed || stored < linked {
-                // Each put ends by itself.
-                let limit = if stored >= needed { LAGGARD_GRACE } else { Duration::MAX };
-                match tokio::time::timeout(limit, puts.next()).await {
-                    Ok(Some(Answered::Yes(BlockResponse::Stored))) => stored += 1,
-                    Ok(Some(Answered::Yes(BlockResponse::Refused(refusal)))) => reason = Some(refusal),
-                    Ok(Some(Answered::Denied(rights))) => return Err(Error::Denied(rights).into()),
-                    Ok(Some(_)) => {}
-                    Ok(None) | Err(_) => break,
+            if !fresh && replicas.len() > 1 && placement.level.passes_blocks() {
+                match self.pass(&placement, &copy, replicas, needed).await.len() {
+                    stored if stored >= needed => break,
+                    1.. if !is_late => deadline = client.now() + limit,
+                    _ => {}
                 }
             }
+            let time = deadline.since(client.now()).clamp(MIN_ROUND, ROUND_LIMIT);
+            let PutRound { stored, reason, is_busy } = self.put_to_each(&placement, &copy, time).await?;
             if stored >= needed {
-                return Ok(());
+                break;
+            } else if is_busy && client.now().since(began) < BUSY_LIMIT {
+                deadline = client.now() + limit;
             }
             // A node with a full disk won't have space a second later.
-            if self.client.internal().now() >= deadline || matches!(reason, Some(BlockRefusal::Full { .. })) {
+            if client.now() >= deadline || matches!(reason, Some(BlockRefusal::Full { .. })) {
                 return Err(DatasetError::NotKept { stored, needed, reason });
             }
             fresh = true;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(backoff.advance()).await;
         }
+        uploads.note_arrival(client.now());
+        Ok(())
+    }
+
+    /// Sends a block to all its replicas at once. Each has `time` to take it.
+    async fn put_to_each(
+        &self,
+        placement: &Placement,
+        copy: &BlockCopy,
+        time: Duration,
+    ) -> Result<PutRound, Error> {
+        let replicas = placement.replicas(copy.block);
+        let needed = Placement::majority(replicas.len());
+        let until = self.client.internal().now() + time;
+        let put = |node: &NodeId| self.ask_until(placement, *node, copy.clone().into(), until);
+        let mut puts: FuturesUnordered<_> = replicas.iter().map(put).collect();
+        let mut round = PutRound::default();
+        let linked = self.client.internal().rpc().linked();
+        let linked = replicas.iter().filter(|node| linked.contains(node)).count();
+        // Once a majority has it, don't wait for unlinked replicas.
+        while round.stored < needed || round.stored < linked {
+            // Each put ends by itself.
+            let limit = if round.stored >= needed { LAGGARD_GRACE } else { Duration::MAX };
+            match tokio::time::timeout(limit, puts.next()).await {
+                Ok(Some(Answered::Yes(BlockResponse::Stored))) => round.stored += 1,
+                Ok(Some(Answered::Yes(BlockResponse::Refused(refusal)))) => round.reason = Some(refusal),
+                Ok(Some(Answered::Denied(rights))) => return Err(Error::Denied(rights)),
+                Ok(Some(Answered::Busy)) => round.is_busy = true,
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => break,
+            }
+        }
+        Ok(round)
     }
 
     /// Those of the blocks that a node holds. It has `limit` for each response.
@@ -188,100 +221,23 @@ impl BlockTransfer {
         request: BlockRequest,
         until: Timestamp,
     ) -> Answered {
-        let mut pause = FIRST_PAUSE;
+        let now = || self.client.internal().now();
+        let (mut unlinked, mut busy) = (Backoff::new(FIRST_PAUSE, PAUSE), RETRY_BACKOFF);
         loop {
-            match self.ask(placement, node, request.clone(), until.since(self.client.internal().now())).await
-            {
-                Answered::NotNow if self.client.internal().now() + pause < until => {
-                    tokio::time::sleep(pause).await;
-                }
-                answered => return answered,
+            let answered = self.ask(placement, node, request.clone(), until.since(now())).await;
+            let pause = match answered {
+                Answered::NotNow | Answered::Silent => unlinked.advance(),
+                Answered::Busy => busy.advance(),
+                _ => return answered,
+            };
+            if now() + pause >= until {
+                return answered;
             }
-            pause = PAUSE.min(2 * pause);
+            tokio::time::sleep(pause).await;
         }
     }
 
-    /// Fetches a block from any node that has it.
-    ///
-    /// # Errors
-    /// [`DatasetError::BlockMissing`] if no node sends it before the deadline.
-    pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
-        let deadline = self.client.internal().now() + self.client.internal().deadline();
-        self.get_until(block, info, deadline, deadline).await
-    }
-
-    /// As [`get`](Self::get), but begins no further round through the nodes after `until`.
-    pub(super) async fn get_until(
-        &self,
-        block: BlockId,
-        info: BlockInfo,
-        until: Timestamp,
-        deadline: Timestamp,
-    ) -> Result<Bytes, DatasetError> {
-        let mut fresh = false;
-        let mut search = Search::Nearby;
-        let is_right =
-            |bytes: &Bytes| bytes.len() == info.length as usize && crc32c::crc32c(bytes) == info.checksum;
-        loop {
-            let placement = self.placement(fresh).await?;
-            if let Some((_, bytes)) = self.look_for(&placement, block, deadline, &mut search, is_right).await
-            {
-                return Ok(bytes);
-            }
-            if self.client.internal().now() >= until {
-                return Err(DatasetError::BlockMissing { number: block.number });
-            }
-            fresh = true;
-            tokio::time::sleep(PAUSE).await;
-        }
-    }
-
-    /// Asks each node once, until one has the block. Returns its checksum and bytes.
-    pub async fn look_for(
-        &self,
-        placement: &Placement,
-        block: BlockId,
-        deadline: Timestamp,
-        search: &mut Search,
-        is_right: impl Fn(&Bytes) -> bool,
-    ) -> Option<(u32, Bytes)> {
-        let mut nodes = self.holders(placement, block);
-        if *search == Search::Everywhere {
-            let mut seen: BTreeSet<_> = nodes.iter().copied().collect();
-            nodes.extend(placement.keepers(block).filter(|node| seen.insert(*node)));
-        }
-        for node in nodes {
-            let limit = deadline.since(self.client.internal().now()).min(ANSWER_LIMIT);
-            match self.ask(placement, node, BlockRequest::Get { block }, limit).await {
-                Answered::Yes(BlockResponse::Block { checksum, bytes }) if is_right(&bytes) => {
-                    return Some((checksum, bytes));
-                }
-                Answered::Yes(_) if placement.replicas(block).contains(&node) => *search = Search::Everywhere,
-                _ => {}
-            }
-        }
-        None
-    }
-
-    /// Nodes that may have a block: this node, its replicas (starting with a different one for each block), then all
-    /// other linked nodes.
-    pub(crate) fn holders(&self, placement: &Placement, block: BlockId) -> Vec<NodeId> {
-        let rpc = self.client.internal().rpc();
-        let mut nodes = placement.replicas(block).to_vec();
-        let offset = block.number as usize % nodes.len().max(1);
-        nodes.rotate_left(offset);
-        if let Some(at) = rpc.home().and_then(|local| nodes.iter().position(|node| *node == local)) {
-            nodes.swap(0, at);
-        }
-        for node in rpc.linked() {
-            if !nodes.contains(&node) {
-                nodes.push(node);
-            }
-        }
-        nodes
-    }
-
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         placement: &Placement,
         node: NodeId,
@@ -303,10 +259,15 @@ async fn ask(
     let request = Request::Blocks { swarm: placement.swarm(), request };
     match rpc.call_with_soft_timeout(node, request, limit, BLOCK_LIMIT).await {
         Ok(Response::Blocks(response)) => Answered::Yes(response),
-        // Storing or fetching a block twice does no harm.
-        Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {
-            Answered::NotNow
-        }
+        // Storing or fetching a block twice does no harm. A node drops a call if its response finds no room. Congestion
+        // breaks links too, perhaps after a long transfer; a node that is down has no link at the next try.
+        Ok(Response::Refused(Refusal::Overloaded))
+        | Err(
+            RpcError::NotSent(RpcError::OVERLOADED | RpcError::QUEUE_FULL)
+            | RpcError::Lost(RpcError::HUNG_UP | RpcError::BROKE),
+        ) => Answered::Busy,
+        Err(RpcError::Lost(RpcError::TIMED_OUT)) => Answered::Silent,
+        Ok(Response::Refused(Refusal::NotServing)) | Err(RpcError::Lost(_)) => Answered::NotNow,
         Ok(Response::Refused(Refusal::Denied(rights))) => Answered::Denied(rights),
         Ok(_) => Answered::Never,
         Err(RpcError::NotSent(_)) => {
@@ -345,18 +306,21 @@ async fn verify<F: Future<Output = Answered>>(
     Ok(checksums)
 }
 
-/// Where a reader looks for a block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Search {
-    /// At its replicas, and at the linked nodes.
-    Nearby,
-    /// At all members, because a replica lacks it: it may still be where an earlier ring put it.
-    Everywhere,
+/// What the replicas of a block have answered.
+#[derive(Default)]
+struct PutRound {
+    stored: usize,
+    reason: Option<BlockRefusal>,
+    is_busy: bool,
 }
 
 pub(super) enum Answered {
     Yes(BlockResponse),
-    /// Worth another try a little later.
+    /// The node runs, but it or the link has too much to do.
+    Busy,
+    /// The node has a link, but has sent nothing in time.
+    Silent,
+    /// The node has no link, or doesn't serve yet.
     NotNow,
     /// The node will not do it.
     Never,

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
-use bytes::Bytes;
 use tokio::io::AsyncWrite;
 use tokio::task::{JoinError, JoinSet};
 
 use super::sealing::{Confirmed, keep_alive};
 use super::{BlockTransfer, DatasetError, give_up};
 use crate::handle::{Client, Error};
+use roundtable_core::buffers;
 use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, MAX_RECORD_BYTES,
     Manifest,
@@ -269,7 +269,7 @@ impl BlockTransfer {
         let Block { bytes, records } = block;
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let checksum = crc32c::crc32c(&bytes);
-        let bytes = Bytes::from(bytes);
+        let bytes = buffers::share(bytes);
         self.put(id, name, checksum, &bytes).await?;
         Ok(BlockInfo { number: id.number, length, records, checksum })
     }

@@ -7,13 +7,15 @@ use crate::kv::atomic_scan::ScanError;
 
 /// Why an operation on a key, a prefix or a channel failed.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{}`: {kind}", String::from_utf8_lossy(key).escape_debug())]
+#[error("`{}`: {kind}{advice}", String::from_utf8_lossy(key).escape_debug())]
 #[non_exhaustive]
 pub struct KeyError {
     /// The key, prefix or channel.
     pub key: Vec<u8>,
     /// What went wrong.
     pub kind: KeyErrorKind,
+    /// Ends the message.
+    advice: &'static str,
 }
 
 /// The cause of a [`KeyError`].
@@ -55,7 +57,12 @@ fn missed(count: u64) -> String {
 
 impl KeyError {
     pub(crate) fn new(key: &[u8], kind: impl Into<KeyErrorKind>) -> Self {
-        Self { key: key.to_vec(), kind: kind.into() }
+        Self { key: key.to_vec(), kind: kind.into(), advice: "" }
+    }
+
+    /// Adds a sentence with the next step to the message.
+    pub(crate) fn advising(self, advice: &'static str) -> Self {
+        Self { advice, ..self }
     }
 
     /// As [`Error::is_retryable`].
@@ -76,6 +83,6 @@ impl KeyError {
 impl fmt::Debug for KeyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = String::from_utf8_lossy(&self.key);
-        f.debug_struct("KeyError").field("key", &key).field("kind", &self.kind).finish()
+        f.debug_struct("KeyError").field("key", &key).field("kind", &self.kind).finish_non_exhaustive()
     }
 }

@@ -33,6 +33,7 @@ pub use key_error::{KeyError, KeyErrorKind};
 
 use crate::kv::cache;
 use crate::routing::any_rpc::AnyRpc;
+use crate::routing::block_traffic::BlockTraffic;
 use crate::routing::map::{Map, PartitionRef};
 use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
@@ -125,6 +126,18 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// Cancelling a read or a wait, as `select!` and `timeout` do, has no effect. A cancelled write, transaction or request to a
 /// shard may still be applied, once and as a whole. Calls that differ from this say so.
 ///
+/// # Outages
+///
+/// A failover is only a pause for every call. If the swarm is away for longer, the calls differ:
+///
+/// | call | during an outage |
+/// |---|---|
+/// | reads, writes, transactions, scans and `try_acquire` | fail, at the [deadline](Self::with_deadline) at the latest |
+/// | a lock's `acquire`, and `campaign` | wait, without a limit unless you give `.wait()` |
+/// | the start of a [mirror](Self::mirror) or a [registration](Self::register) | fails at the deadline, unless you give `.wait()` |
+/// | a mirror or a registration that has begun | goes on afterwards, without an error |
+/// | [`watch`](Self::watch) and [`Election::observe`](crate::Election::observe) | give one retryable error, and then go on with the latest state |
+///
 /// # Overload
 ///
 /// Start as many writes at once as you like. The client sends them as fast as the swarm answers, and renewals and releases
@@ -173,6 +186,7 @@ pub(crate) struct ClientState {
     pub(crate) home_clocks: Mutex<transactions::HomeClocks>,
     pub(crate) contended: transactions::ContendedKeys,
     pub(crate) pools: shards::KnownPools,
+    pub(crate) blocks: BlockTraffic,
     /// The reads that any of its caches has answered.
     pub(crate) cache_hits: Arc<std::sync::atomic::AtomicU64>,
 }
@@ -196,6 +210,7 @@ impl ClientState {
             home_clocks: Mutex::default(),
             contended: transactions::ContendedKeys::default(),
             pools: shards::KnownPools::default(),
+            blocks: BlockTraffic::default(),
         })
     }
 
@@ -236,6 +251,8 @@ pub(crate) struct CallOptions {
     /// The calls go on while the client ends.
     pub(crate) cleans_up: bool,
     pub(crate) cache: Option<cache::SharedCache>,
+    /// A restore doesn't count the time since its backup.
+    pub(crate) ignores_time_off: bool,
 }
 
 impl CallOptions {
@@ -253,6 +270,7 @@ impl CallOptions {
         takes_envelopes: false,
         cleans_up: false,
         cache: None,
+        ignores_time_off: false,
     };
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {

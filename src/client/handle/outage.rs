@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::Client;
+use super::{Client, Error};
 use roundtable_core::time::Timestamp;
 use roundtable_net::future::Boxed;
 use tracing::warn;
@@ -29,6 +29,28 @@ impl OutageNotice {
         if !std::mem::replace(&mut self.is_given, true) {
             warn!(%cause, "waiting until the swarm serves again");
         }
+    }
+}
+
+/// Lets a stream give one error for each outage.
+#[derive(Default)]
+pub(crate) struct Outage {
+    is_reported: bool,
+}
+
+impl Outage {
+    /// The error for the caller, if this failure begins an outage. Otherwise it pauses before the next attempt.
+    pub(crate) async fn report(&mut self, error: Error) -> Option<Error> {
+        if std::mem::replace(&mut self.is_reported, true) {
+            sleep(PAUSE).await;
+            return None;
+        }
+        Some(if error.is_retryable() { error } else { Error::TimedOut })
+    }
+
+    /// The caller has the latest state again.
+    pub(crate) fn end(&mut self) {
+        self.is_reported = false;
     }
 }
 

@@ -19,6 +19,7 @@ pub mod replicas;
 pub mod rivals;
 mod room;
 mod scope;
+pub mod space;
 pub mod stopping;
 pub mod verdict;
 pub mod votes;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use rand::{Rng, RngExt};
 
 use super::words::{WORDS, number};
+use roundtable_core::text::narrow;
 
 /// Highest number of an invitation.
 pub const MAX_NUMBER: u8 = 99;
@@ -25,17 +26,30 @@ impl Code {
         Self { number, words: rng.random() }
     }
 
-    /// Whether a text looks like a code, and not like an address or a ticket: a number and two words.
+    /// Whether a text looks like a code, and not like an address or a ticket: a number and two words, and perhaps
+    /// `@` and an address.
     pub fn looks_like(text: &str) -> bool {
-        let text = plain(text);
+        let text = plain(split_address(text).0);
         let parts: Vec<&str> = parts(&text).collect();
         let [number, words @ ..] = parts.as_slice() else { return false };
         let is_word = |word: &&str| word.bytes().all(|letter| letter.is_ascii_alphabetic());
         number.bytes().all(|digit| digit.is_ascii_digit()) && words.len() == 2 && words.iter().all(is_word)
     }
 
+    /// Whether a text that looks like a code can't be meant as the name of a host, such as `3-db-east`.
+    pub fn is_certain(text: &str) -> bool {
+        Self::looks_like(text) && (split_address(text).1.is_some() || text.parse::<Self>().is_ok())
+    }
+
+    /// Whether a text is a code, even one with a mistyped word, rather than a name such as `2-fast-eddie`.
+    pub fn is_likely(text: &str) -> bool {
+        let has_word = || parts(&plain(text)).any(|part| WORDS.contains(&part));
+        Self::is_certain(text) || Self::looks_like(text) && has_word()
+    }
+
     /// Whether a text may be a mistyped code. It may be the name of a host too.
     pub fn resembles(text: &str) -> bool {
+        let text = split_address(text).0;
         let begins_like = text.trim().starts_with(|first: char| first.is_ascii_digit());
         let is_word = |part: &&str| WORDS.contains(part);
         !text.contains(['.', ':', '/']) && (begins_like || parts(text).filter(is_word).count() >= 2)
@@ -52,9 +66,17 @@ pub(super) fn words(numbers: [u8; 2]) -> [&'static str; 2] {
     numbers.map(|number| WORDS[usize::from(number)])
 }
 
+/// A code, and the address that it carries, as in `4-violin-harbor@192.168.1.7:7400`.
+pub(super) fn split_address(text: &str) -> (&str, Option<String>) {
+    match text.split_once(|character| narrow(character) == '@') {
+        Some((code, address)) => (code, Some(address.trim().chars().map(narrow).collect())),
+        None => (text, None),
+    }
+}
+
 /// In small letters, with the dashes and spaces of any keyboard as those of ASCII.
 fn plain(text: &str) -> String {
-    text.chars().map(|character| roundtable_core::text::narrow(character).to_ascii_lowercase()).collect()
+    text.chars().map(|character| narrow(character).to_ascii_lowercase()).collect()
 }
 
 fn parts(text: &str) -> impl Iterator<Item = &str> {
@@ -130,6 +152,7 @@ mod tests {
     #[test]
     fn what_is_no_code_is_said_before_anybody_is_asked() {
         assert_eq!("4-voilin-harbor".parse::<Code>(), Err(CodeError::Word("voilin".to_owned())));
+        assert!(Code::is_likely("4-voilin-Harbor") && !Code::is_likely("2-fast-eddie"));
         for text in
             ["4-violin", "violin-harbor", "0-violin-harbor", "100-violin-harbor", "4-violin-harbor-sea"]
         {

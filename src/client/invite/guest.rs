@@ -50,7 +50,7 @@ pub enum RedeemError {
     /// A node has the invitation, but another code. Or it pretends to.
     #[error(
         "the code is wrong. Type the new one that the other machine shows. If it still shows this one, somebody \
-         else answered. In that case, also give the address that it shows."
+         else answered. In that case, use the code with the address that it shows."
     )]
     WrongCode,
     /// The connection broke, or another guest was faster.
@@ -59,7 +59,7 @@ pub enum RedeemError {
     /// Too many wrong codes came from the address of this machine, or from its IPv6 network. Or a node pretends that.
     #[error(
         "too many wrong codes from this machine or its network. Use a ticket, or wait for ten minutes. If nobody \
-         typed them, somebody else may have answered. In that case, give the address of the other machine too."
+         typed them, somebody else may have answered. In that case, use the code with the address of the other machine."
     )]
     TooManyGuesses,
     /// No node has the invitation.
@@ -74,7 +74,7 @@ pub enum RedeemError {
         asked: usize,
     },
     /// No node answered at the addresses that the caller gave, or that multicast DNS has found. The code is still good.
-    #[error("cannot reach {address}: {reason}")]
+    #[error("cannot reach {address}: {reason} The code is still good.")]
     Unreachable {
         /// One of the addresses.
         address: String,
@@ -82,7 +82,9 @@ pub enum RedeemError {
         reason: String,
     },
     /// Multicast DNS doesn't work.
-    #[error("cannot look for nodes on the network ({0}). Give the address of the other machine too.")]
+    #[error(
+        "cannot look for nodes on the network ({0}). Use the code with the address of the other machine."
+    )]
     Discovery(#[from] io::Error),
 }
 
@@ -107,7 +109,7 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
 ///
 /// # Errors
 /// As for [`redeem`].
-pub async fn redeem_noting(
+pub(super) async fn redeem_noting(
     code: Code,
     addresses: &[String],
     limit: Duration,
@@ -151,7 +153,9 @@ pub async fn redeem_noting(
             () = sleep_until(until) => {
                 let asked = lock(&guest.nodes).len();
                 let unreached = lock(sightings).unreached(Instant::now()).pop().filter(|_| asked == 0);
-                let failure = failure.or(unreached.map(unreachable));
+                // A node that has seen the proof may have used the code up, although its answer has not arrived.
+                let is_proved = lock(&guest.nodes).values().any(|visit| *visit == Visit::Proved);
+                let failure = failure.or(is_proved.then_some(RedeemError::Lost)).or(unreached.map(unreachable));
                 return Err(failure.unwrap_or(RedeemError::NotFound { number: code.number, asked }));
             }
         }
@@ -160,7 +164,7 @@ pub async fn redeem_noting(
 
 fn unreachable(Unreached { address, fault, .. }: Unreached) -> RedeemError {
     let reason = match fault {
-        Fault::NoHost(why) => why,
+        Fault::NoHost(why) => format!("{}.", why.trim_end_matches('.')),
         fault => format!("{fault}. Check that a node runs there with --lan, and that its port is open."),
     };
     RedeemError::Unreachable { address: plain_address(&address), reason }

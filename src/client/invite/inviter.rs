@@ -6,10 +6,12 @@ use tokio::time::{Instant, sleep};
 
 use super::MAX_INVITATIONS;
 use crate::handle::{Client, Error};
+use crate::report::view::plain_address;
 use crate::routing::call::unexpected;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_net::Rpc;
+use roundtable_core::multiaddr::is_loopback;
+use roundtable_net::{Interfaces, Rpc, Ticket};
 use roundtable_wire::{InvitationState, InviteRequest, Refusal, Request, Response};
 
 /// A request waits this long for news.
@@ -20,6 +22,17 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(7);
 const AWAY_LIMIT: Duration = Duration::from_secs(12);
 /// Pause before it is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Addresses that are shown beside a code.
+const MAX_SHOWN: usize = 3;
+
+/// The first addresses in a ticket that other machines can reach.
+pub fn remote_addresses(ticket: &str) -> Vec<String> {
+    let mut addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
+    addresses.retain(|address| !is_loopback(address));
+    // Another machine may well have a bridge for containers at the same address.
+    let likely = Interfaces::read().worth_dialling(addresses);
+    likely.iter().take(MAX_SHOWN).map(|address| plain_address(address)).collect()
+}
 
 /// An open invitation. It closes when it is dropped, after some seconds.
 #[derive(Debug)]
@@ -40,6 +53,12 @@ impl Client {
 }
 
 impl Invitation {
+    /// The ticket's likeliest addresses for other machines. If it is the ticket of the node that keeps the code, then
+    /// `CODE@ADDRESS` works without multicast.
+    pub fn addresses(&self) -> Vec<String> {
+        remote_addresses(&self.ticket.0)
+    }
+
     /// Waits for news: at first the code, then a new one or the end. Nothing is lost if this is dropped.
     ///
     /// # Errors

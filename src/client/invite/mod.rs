@@ -19,14 +19,15 @@ mod guest;
 mod inviter;
 mod nearby;
 pub mod sightings;
+mod typed;
 mod words;
 
 pub use code::{Code, CodeError, MAX_NUMBER};
-pub use guest::redeem_noting;
 pub use guest::{Admission, RedeemError, redeem};
-pub use inviter::Invitation;
+pub use inviter::{Invitation, remote_addresses};
 pub use nearby::{LOOK_WINDOW, Neighbours, look_around};
 pub use nearby::{SwarmNearby, look_for, swarm_at};
+pub use typed::GivenCode;
 
 /// The most open invitations, per node.
 pub const MAX_INVITATIONS: usize = 16;

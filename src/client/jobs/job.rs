@@ -18,18 +18,20 @@ use serde_bytes::ByteBuf;
 
 use super::commands::{CommandInput, CommandJob, Journal};
 use super::coordinator::{self, JobFailure, REST};
+use super::key_snapshot;
 use super::limits::MAX_COMMAND_TIME_MS;
 use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
-use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
+use crate::datasets::{BlockTransfer, DatasetError, LatestOutput, Temporary, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome};
+use crate::kv::atomic_scan::ScanError;
 use roundtable_compute::programs::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,
 };
-use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
+use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCKS, MAX_DATASET_BYTES, Manifest};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
@@ -65,7 +67,7 @@ pub enum JobStage {
 pub struct JobProgress {
     /// The current stage.
     pub stage: JobStage,
-    /// Bytes of the input that have passed this stage. For keys, the total is unknown: 0 of 0.
+    /// Bytes of the input that have passed this stage. For [live](Job::live) keys, the total is unknown: 0 of 0.
     pub bytes: u64,
     /// Bytes of the input.
     pub of: u64,
@@ -191,6 +193,12 @@ pub enum JobError {
     /// Reading the input or writing the output failed.
     #[error(transparent)]
     Dataset(#[from] DatasetError),
+    /// The keys were not listed at one moment. Nothing was done.
+    #[error(transparent)]
+    Scan(ScanError),
+    /// The keys of one moment were not copied for the job. Nothing was done.
+    #[error("the keys were not copied for the job: {0}")]
+    Snapshot(String),
     /// No member is reachable.
     #[error("no member is reachable")]
     NoNode,
@@ -256,6 +264,7 @@ impl JobError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Dataset(error) => error.is_retryable(),
+            Self::Scan(error) => error.is_retryable(),
             Self::Task { error, .. } => coordinator::may_pass(error),
             other => matches!(other, Self::NoNode),
         }
@@ -305,6 +314,7 @@ impl Client {
             format: None,
             per_task: None,
             keeps_going: false,
+            is_live: false,
             id: JobId(rand::random()),
             output_id: DatasetId(rand::random()),
         };
@@ -354,6 +364,7 @@ struct JobSpec {
     format: Option<Format>,
     per_task: Option<NonZeroU32>,
     keeps_going: bool,
+    is_live: bool,
     id: JobId,
     output_id: DatasetId,
 }
@@ -372,9 +383,19 @@ impl Job {
     }
 
     /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value, or
-    /// a Redis collection as JSON. A collection above 1 MiB fails the job. As with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
+    /// a Redis collection as JSON. A record above 1 MiB fails the job.
+    ///
+    /// The job sees the keys as they were at one moment, like [`Client::scan_atomic`], but with no limit of size. They pass
+    /// through this client, and a temporary file if they are many, into a temporary dataset.
     pub fn keys<P>(mut self, prefix: impl IntoBytes<P>) -> Self {
         self.spec.input = Some(Input::Keys(bytes_of(prefix)));
+        self
+    }
+
+    /// Lets each task read the [keys](Self::keys) at their leader instead, which is faster. As with [`Client::scan`], the
+    /// job may then see half of a transaction, and a retried task reads the current keys.
+    pub fn live(mut self) -> Self {
+        self.spec.is_live = true;
         self
     }
 
@@ -461,6 +482,9 @@ impl Job {
     /// Tells the nodes to stop the job and delete what they keep for it.
     pub async fn cancel(&self) {
         JobSpec { output_id: self.output.get(), ..self.spec.clone() }.cancel().await;
+        if matches!(self.spec.input, Some(Input::Keys(_))) && !self.spec.is_live {
+            self.spec.temporary().remove(&self.spec.client).await;
+        }
     }
 }
 
@@ -582,11 +606,20 @@ impl JobSpec {
             let transfer = BlockTransfer::new(self.client.clone()).await?;
             coordinator::check_rights(&self.client).await?;
             let computing = async {
-                match self.describe(&transfer, named).await? {
-                    Found::Program(found) => {
+                match (self.describe(&transfer, named).await?, source) {
+                    (Found::Program(found), JobSource::Keys { prefix, .. }) if !self.is_live => {
+                        let temporary = self.temporary();
+                        let on_copy = boxed(async {
+                            let copy = key_snapshot::copy(&self.client, &prefix, &temporary.input).await?;
+                            self.map_reduce(&transfer, found, JobSource::Dataset(copy), output, progress)
+                                .await
+                        });
+                        temporary.own_during(&self.client, on_copy).await
+                    }
+                    (Found::Program(found), source) => {
                         self.map_reduce(&transfer, found, source, output, progress).await
                     }
-                    Found::Command(capacities) => {
+                    (Found::Command(capacities), source) => {
                         let job = self.command(Arc::clone(&transfer), capacities)?;
                         self.run_command(job, source, output.is_some(), progress).await
                     }
@@ -597,6 +630,11 @@ impl JobSpec {
                 never = coordinator::keep_alive(&self.client, self.id) => match never {},
             }
         })
+    }
+
+    /// The place for the copy of the keys.
+    fn temporary(&self) -> Temporary {
+        Temporary::new("run", (self.id.0 >> 64) as u64)
     }
 
     async fn map_reduce(
@@ -617,9 +655,10 @@ impl JobSpec {
         let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
         let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
         let ranges = ranges.max(placement.members().len()).clamp(1, most);
-        let format = self.format.unwrap_or(match source {
+        let format = self.format.unwrap_or(match self.input {
             // Values may have line ends.
-            JobSource::Keys { .. } if output.is_none() => Format::Records,
+            Some(Input::Keys(_)) if output.is_none() => Format::Records,
+            Some(Input::Keys(_)) => Format::Lines,
             _ => source.output_format(shape),
         });
         let expected = source.records();
@@ -649,7 +688,7 @@ impl JobSpec {
             _ if self.keeps_going && is_built_in(&described.program) => {
                 "only your own programs and commands can keep going"
             }
-            None => "a job over keys has one task per partition, and cannot keep going",
+            None => "a job over live keys has one task per partition, and cannot keep going",
             Some(_) if described.lacks_slots => {
                 "a member has not said how many tasks it runs at once; try again"
             }
@@ -704,11 +743,8 @@ impl JobSpec {
         };
         let format =
             self.format.unwrap_or(if input.format == Format::Csv { Format::Lines } else { input.format });
-        let max_bytes = if has_output {
-            MAX_BLOCKS as u64 * MAX_BLOCK_BYTES as u64
-        } else {
-            (MAX_TOLD_RANGES * MAX_TOLD_RANGE_BYTES) as u64
-        };
+        let max_bytes =
+            if has_output { MAX_DATASET_BYTES } else { (MAX_TOLD_RANGES * MAX_TOLD_RANGE_BYTES) as u64 };
         let journal = Journal::temporary(self.id, max_bytes).map_err(JobError::spool)?;
         let input = CommandInput::of_dataset(Arc::clone(&job.transfer), input);
         let summary = job.dispatch(input, &journal, None, progress).await?;

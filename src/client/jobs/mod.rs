@@ -15,6 +15,7 @@ mod alone;
 mod commands;
 mod coordinator;
 mod job;
+mod key_snapshot;
 mod limits;
 mod map_reduce;
 pub mod merge;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::strings;
 use roundtable_wire::Consistency;
 
+/// Ends the error of a mirror that has met an outage at its start.
+const WAIT_ADVICE: &str = ". To wait until the swarm serves, start the mirror with `.wait(Duration::MAX)`.";
 /// The default of [`MirrorBuilder::max_bytes`].
 const DEFAULT_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Memory of a key beside its name and its value, in the mirror and in its watcher.
@@ -52,9 +55,9 @@ impl Client {
     }
 }
 
-impl<T> Values<T> {
+impl<T, K> Values<T, K> {
     /// As [`Client::mirror`]. Each value is parsed once, when it arrives.
-    pub fn mirror(&self, prefix: impl AsRef<[u8]>) -> MirrorBuilder<T> {
+    pub fn mirror(&self, prefix: impl AsRef<[u8]>) -> MirrorBuilder<T, K> {
         MirrorBuilder {
             values: self.clone(),
             prefix: prefix.as_ref().to_vec(),
@@ -68,14 +71,14 @@ impl<T> Values<T> {
 /// within the client's deadline, or the [wait](Self::wait). Cancelling it has no effect.
 #[derive(Debug)]
 #[must_use = "nothing is mirrored until this is awaited"]
-pub struct MirrorBuilder<T = Contents> {
-    values: Values<T>,
+pub struct MirrorBuilder<T = Contents, K = Vec<u8>> {
+    values: Values<T, K>,
     prefix: Vec<u8>,
     max_bytes: usize,
     wait: Duration,
 }
 
-impl<T: 'static> MirrorBuilder<T> {
+impl<T: 'static, K> MirrorBuilder<T, K> {
     /// Sets the memory at which the mirror stops with [`KeyErrorKind::MirrorFull`]; default 64 MiB. A value counts with its
     /// stored length, and each key with about 300 bytes more. One page of each partition may be on its way besides.
     pub fn max_bytes(mut self, max_bytes: usize) -> Self {
@@ -91,7 +94,7 @@ impl<T: 'static> MirrorBuilder<T> {
     }
 }
 
-impl<T: Send + Sync + 'static> MirrorBuilder<T> {
+impl<T: Send + Sync + 'static, K: From<Vec<u8>> + 'static> MirrorBuilder<T, K> {
     /// Fills the copy, and keeps it up to date. Returns why that has become impossible.
     async fn follow(&self, copy: &watch::Sender<LocalCopy<T>>) -> Result<Infallible, KeyErrorKind> {
         let client = self.values.client.internal().of_all_kinds();
@@ -189,13 +192,14 @@ fn memory(key: &[u8], entry: &AnyEntry) -> usize {
     KEY_BYTES + 2 * key.len() + value
 }
 
-impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
-    type Output = Result<Mirror<T>, KeyError>;
+impl<T: Send + Sync + 'static, K: From<Vec<u8>> + 'static> IntoFuture for MirrorBuilder<T, K> {
+    type Output = Result<Mirror<T, K>, KeyError>;
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let (sender, copy) = watch::channel(LocalCopy::new(&self.prefix));
+            let advice = if self.wait.is_zero() { WAIT_ADVICE } else { "" };
             let mut task = JoinSet::new();
             self.values.client.clone().spawn_in(&mut task, async move {
                 let Err(stopped) = self.follow(&sender).await;
@@ -204,9 +208,12 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
                     copy.stopped = Some(stopped);
                 });
             });
-            let mut mirror = Mirror { copy, unread: None, task: Arc::new(task) };
+            let mut mirror = Mirror { copy, unread: None, task: Arc::new(task), key: PhantomData };
             while !mirror.copy.borrow_and_update().is_listed {
-                mirror.changed().await?;
+                mirror
+                    .changed()
+                    .await
+                    .map_err(|error| if error.is_retryable() { error.advising(advice) } else { error })?;
             }
             Ok(mirror)
         })
@@ -217,19 +224,20 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
 ///
 /// It follows the swarm a moment behind, key by key: it may show a part of a transaction, or lack your own last write.
 /// During an outage it keeps what it has, and afterwards it catches up. Clones share the copy, which ends with the last.
-pub struct Mirror<T = Contents> {
+pub struct Mirror<T = Contents, K = Vec<u8>> {
     copy: watch::Receiver<LocalCopy<T>>,
     /// `None`: this clone has not asked for changes yet.
     unread: Option<Arc<UnreadChanges<T>>>,
     task: Arc<JoinSet<()>>,
+    key: PhantomData<fn() -> K>,
 }
 
 /// How a key of a [`Mirror`] has changed, from [`Mirror::changes`]. The values are as [`Mirror::get`] returns them.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct MirrorChange<T = Contents> {
+pub struct MirrorChange<T = Contents, K = Vec<u8>> {
     /// The key.
-    pub key: Vec<u8>,
+    pub key: K,
     /// The value that was last told; `None`: the key is new.
     pub before: Result<Option<Arc<T>>, KeyError>,
     /// The value now; `None`: the key is gone.
@@ -257,7 +265,7 @@ struct Mirrored<T> {
     bytes: usize,
 }
 
-impl<T> Mirror<T> {
+impl<T, K: From<Vec<u8>>> Mirror<T, K> {
     /// The value of a key, by its whole name; `None` if it is absent.
     ///
     /// # Errors
@@ -273,8 +281,11 @@ impl<T> Mirror<T> {
     }
 
     /// All keys, each with its value or the reason why that is not of this type.
-    pub fn entries(&self) -> BTreeMap<Vec<u8>, Result<Arc<T>, KeyError>> {
-        self.copy.borrow().keys.iter().map(|(key, it)| (key.clone(), it.value.clone())).collect()
+    pub fn entries(&self) -> BTreeMap<K, Result<Arc<T>, KeyError>>
+    where
+        K: Ord,
+    {
+        self.copy.borrow().keys.iter().map(|(key, it)| (key.clone().into(), it.value.clone())).collect()
     }
 
     /// The values that are of this type, in the order of their keys.
@@ -326,13 +337,18 @@ impl<T> Mirror<T> {
     ///
     /// # Errors
     /// As [`Mirror::changed`].
-    pub async fn changes(&mut self) -> Result<Vec<MirrorChange<T>>, KeyError> {
+    pub async fn changes(&mut self) -> Result<Vec<MirrorChange<T, K>>, KeyError> {
         let unread = Arc::clone(self.unread.get_or_insert_with(|| self.copy.borrow().add_reader()));
         loop {
             self.copy.borrow().check()?;
             let changes = std::mem::take(&mut *lock(&unread));
             if !changes.is_empty() {
-                return Ok(changes.into_values().collect());
+                let typed = |MirrorChange { key, before, after }: MirrorChange<T>| MirrorChange {
+                    key: K::from(key),
+                    before,
+                    after,
+                };
+                return Ok(changes.into_values().map(typed).collect());
             }
             self.changed().await?;
         }
@@ -381,13 +397,13 @@ impl<T> LocalCopy<T> {
     }
 }
 
-impl<T> Clone for Mirror<T> {
+impl<T, K> Clone for Mirror<T, K> {
     fn clone(&self) -> Self {
-        Self { copy: self.copy.clone(), unread: None, task: Arc::clone(&self.task) }
+        Self { copy: self.copy.clone(), unread: None, task: Arc::clone(&self.task), key: PhantomData }
     }
 }
 
-impl<T> fmt::Debug for Mirror<T> {
+impl<T, K: From<Vec<u8>>> fmt::Debug for Mirror<T, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Mirror").field("len", &self.len()).field("is_current", &self.is_current()).finish()
     }

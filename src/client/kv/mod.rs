@@ -12,6 +12,7 @@ pub(super) mod cache;
 pub(super) mod change_feed;
 pub(super) mod collections;
 pub(super) mod elements;
+pub(super) mod large_collections;
 pub(super) mod listing;
 pub(super) mod mirror;
 pub(super) mod values;

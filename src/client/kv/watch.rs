@@ -23,6 +23,7 @@ use super::any_kind::AnyChange;
 use super::change_feed::{ChangeFeeds, FeedReader, SharedWatch};
 use super::listing::{ListBudget, Lister, Page, Rest, Room};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
+use crate::handle::outage::Outage;
 use crate::handle::{Client, Error, InternalClient};
 use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
@@ -52,7 +53,7 @@ pub enum KeyChange {
         /// The last version that the watch has told.
         version: Version,
     },
-    /// All keys that existed at the begin have been told.
+    /// All keys that existed at the begin, or at the end of an outage, have been told.
     Listed,
 }
 
@@ -66,15 +67,32 @@ impl Client {
     /// Changes in quick succession may appear as one. Changes of one key are in order, those of different keys need not
     /// be. A key that [`Client::get`] would refuse counts as absent.
     ///
-    /// The watch survives a failover. After an outage longer than the client's deadline, it ends with an error: begin
-    /// again and compare, or use a [mirror](Client::mirror). Cancelling a wait for the next change loses none.
+    /// A failover is only a pause. An outage longer than the client's deadline gives one [retryable](Error::is_retryable)
+    /// error. When the swarm serves again, the watch tells all keys again, also those that have gone meanwhile, and then
+    /// [`KeyChange::Listed`]. Any other error ends the stream. Cancelling a wait for the next change loses none.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
+    /// use futures::StreamExt as _;
+    ///
+    /// let mut changes = client.watch("menu/");
+    /// while let Some(change) = changes.next().await {
+    ///     match change {
+    ///         Ok(change) => println!("{change:?}"),
+    ///         Err(error) if error.is_retryable() => println!("the menu may be out of date: {error}"),
+    ///         Err(error) => return Err(error),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn watch<P>(&self, prefix: impl IntoBytes<P>) -> Changes {
-        Watcher::new(self.clone(), bytes_of(prefix), false).into_changes()
+        Watcher::new(self.clone(), bytes_of(prefix), false).into_lasting_changes()
     }
 
     /// [`Client::watch`] for one key.
     pub fn watch_key<K>(&self, key: impl IntoBytes<K>) -> Changes {
-        Watcher::new(self.clone(), bytes_of(key), true).into_changes()
+        Watcher::new(self.clone(), bytes_of(key), true).into_lasting_changes()
     }
 }
 
@@ -125,8 +143,10 @@ pub struct Watcher {
     is_key: bool,
     /// Empty until the client has a view of the swarm.
     parts: VecMap<PartitionRef, PartitionWatch>,
-    /// What is known from a swarm that another one has replaced.
+    /// What is known from before an outage, or from a swarm that another one has replaced.
     inherited: Known,
+    /// The known keys that the caller has to be told again after an outage.
+    untold: BTreeSet<Vec<u8>>,
     /// The partitions that may have changes of which the watcher would not hear at once.
     behind: BTreeSet<PartitionRef>,
     /// The partitions whose first list is not complete. A busy one may be behind again before the last one is listed.
@@ -176,6 +196,7 @@ impl Watcher {
             is_key,
             parts: VecMap::new(),
             inherited: Known::new(),
+            untold: BTreeSet::new(),
             behind: BTreeSet::new(),
             new: BTreeSet::new(),
             requests: JoinSet::new(),
@@ -213,6 +234,39 @@ impl Watcher {
             Ok::<_, Error>(Some((stream::iter(changes).map(Ok), watcher)))
         });
         steps.try_flatten().boxed()
+    }
+
+    /// The changes as a stream that goes on after an outage: see [`Client::watch`].
+    pub(super) fn into_lasting_changes(self) -> Changes {
+        let steps = stream::unfold(Some((self, Outage::default())), async |state| {
+            let (mut watcher, mut outage) = state?;
+            let stepped = watcher.step().await;
+            let items = match stepped.map_err(|error| watcher.client.check_open().err().unwrap_or(error)) {
+                Ok(changes) => {
+                    if changes.last() == Some(&KeyChange::Listed) {
+                        outage.end();
+                    }
+                    changes.into_iter().map(Ok).collect()
+                }
+                Err(error) if Self::survives(&error) => {
+                    let news = outage.report(error).await;
+                    if news.is_some() {
+                        watcher.begin_again();
+                    }
+                    news.into_iter().map(Err).collect()
+                }
+                Err(error) => return Some((vec![Err(error)], None)),
+            };
+            Some((items, Some((watcher, outage))))
+        });
+        steps.flat_map(stream::iter).boxed()
+    }
+
+    /// Lists all keys again, and tells even those that haven't changed.
+    fn begin_again(&mut self) {
+        self.inherited.extend(mem::take(&mut self.parts).into_values().flat_map(|part| part.known));
+        self.untold = self.inherited.keys().cloned().collect();
+        (self.behind, self.new, self.requests, self.is_listed) = Default::default();
     }
 
     /// Whether the caller has been told all keys, and every partition's leader answers.
@@ -337,14 +391,17 @@ impl Watcher {
     }
 
     /// Returns what the caller doesn't know yet.
-    fn learn(&self, part: &mut PartitionWatch, news: PartitionNews) -> Result<Vec<KeyChange>, Error> {
+    fn learn(&mut self, part: &mut PartitionWatch, news: PartitionNews) -> Result<Vec<KeyChange>, Error> {
         let states = part.states(news)?.into_iter().filter(|(key, _)| !self.is_key || *key == self.prefix);
-        let changes = states.filter_map(|(key, entry)| match entry.filter(|it| self.client.can_show(it)) {
-            Some(entry) => {
-                let before = part.known.insert(key.clone(), entry.version);
-                (before != Some(entry.version)).then_some(KeyChange::Put { key, entry })
+        let changes = states.filter_map(|(key, entry)| {
+            let is_untold = self.untold.remove(&key);
+            match entry.filter(|it| self.client.can_show(it)) {
+                Some(entry) => {
+                    let before = part.known.insert(key.clone(), entry.version);
+                    (is_untold || before != Some(entry.version)).then_some(KeyChange::Put { key, entry })
+                }
+                None => part.known.remove(&key).map(|version| KeyChange::Deleted { key, version }),
             }
-            None => part.known.remove(&key).map(|version| KeyChange::Deleted { key, version }),
         });
         let changes = changes.collect();
         if part.known.len() > MAX_KNOWN {

@@ -4,11 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{Stream, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 use super::{Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
 use crate::handle::InternalClient;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
+use crate::handle::outage::Outage;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_state_machine::{LockMode, LockView, Operation, Query, QueryResult, Reply, Watch};
 
@@ -68,11 +69,50 @@ impl Election {
         async move { client.lock_state(name).await.map(leader) }
     }
 
-    /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream
-    /// survives a failover, and ends with an error after an outage longer than the client's deadline. Waiting for its
+    /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. Waiting for the
     /// next item is cancel safe.
-    pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        self.client.internal().watch_lock(self.terms.name.clone()).map_ok(leader)
+    ///
+    /// A failover is only a pause. An outage longer than the client's deadline gives one [retryable](Error::is_retryable)
+    /// error, because the last leader may be gone. When the swarm serves again, the stream goes on with the leader of that
+    /// time, even if it is the same. Any other error ends the stream.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
+    /// use futures::StreamExt as _;
+    ///
+    /// let mut leaders = std::pin::pin!(client.election("scheduler").observe());
+    /// while let Some(leader) = leaders.next().await {
+    ///     match leader {
+    ///         Ok(leader) => println!("the leader is {leader:?}"),
+    ///         Err(error) if error.is_retryable() => println!("the leader is unknown for now: {error}"),
+    ///         Err(error) => return Err(error),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + use<> {
+        let (client, name) = (self.client.clone(), self.terms.name.clone());
+        let begin = move || client.internal().watch_lock(name.clone()).map_ok(leader).boxed();
+        stream::unfold(Some((begin(), begin, Outage::default())), async |state| {
+            let (mut leaders, begin, mut outage) = state?;
+            let item = loop {
+                match leaders.next().await? {
+                    Ok(leader) => {
+                        outage.end();
+                        break Ok(leader);
+                    }
+                    Err(error) if error.may_pass() => {
+                        leaders = begin();
+                        if let Some(error) = outage.report(error).await {
+                            break Err(error);
+                        }
+                    }
+                    Err(error) => return Some((Err(error), None)),
+                }
+            };
+            Some((item, Some((leaders, begin, outage))))
+        })
     }
 }
 

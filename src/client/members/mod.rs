@@ -49,13 +49,13 @@ impl Client {
         Members { client: self.clone(), labels: Vec::new() }
     }
 
-    /// Gives a running member these labels, and keeps its others. Returns all that it has then. The change lasts until
-    /// that member stops, and needs admin rights.
+    /// Gives a running member these labels, and keeps its others. Returns all that it has then. It needs admin rights. A
+    /// node of `roundtable up` saves the change in its data directory. Any other node keeps it until it stops.
     ///
     /// # Errors
     /// [`Error::Refused`] if the labels would be too long together. [`Error::Unknown`]: they may have changed.
     pub async fn set_labels(&self, node: NodeId, labels: Labels) -> Result<Labels, Error> {
-        self.internal().ask(node, ChangeLabels { set: labels, unset: Vec::new() }).await
+        self.change_labels(node, ChangeLabels { set: labels, unset: Vec::new() }).await
     }
 
     /// Takes a label from a running member, if it has it. Otherwise as [`set_labels`](Self::set_labels).
@@ -63,7 +63,11 @@ impl Client {
     /// # Errors
     /// [`Error::Unknown`]: the label may be gone.
     pub async fn remove_label(&self, node: NodeId, name: &str) -> Result<Labels, Error> {
-        self.internal().ask(node, ChangeLabels { set: Labels::default(), unset: vec![name.to_owned()] }).await
+        self.change_labels(node, ChangeLabels { set: Labels::default(), unset: vec![name.to_owned()] }).await
+    }
+
+    async fn change_labels(&self, node: NodeId, change: ChangeLabels) -> Result<Labels, Error> {
+        Ok(self.internal().ask(node, change).await?.marked_if(false))
     }
 }
 
@@ -87,7 +91,7 @@ impl Members {
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn list(&self) -> Result<Vec<MemberInfo>, Error> {
-        let list = ListSource::default().next(&self.client).await?;
+        let list = unmarked(ListSource::default().next(&self.client).await?);
         Ok(list.members.into_iter().filter(|member| self.wants(member)).collect())
     }
 
@@ -101,7 +105,7 @@ impl Members {
         let batches = stream::unfold(Some(start), |state| async move {
             let (choice, mut source, mut known) = state?;
             let events = match source.next_newest(&choice.client).await {
-                Ok(list) => known.update(list, |it| choice.wants(it)).into_iter().map(Ok).collect(),
+                Ok(list) => known.update(unmarked(list), |it| choice.wants(it)).into_iter().map(Ok).collect(),
                 Err(error) => vec![Err(error)],
             };
             let goes_on = events != [Err(Error::Closed)];
@@ -149,6 +153,14 @@ struct ListSource {
     newest: NewestList,
     /// Whether that node was cut off then.
     is_cut_off: bool,
+}
+
+/// The list without the label that only says that a change is saved.
+fn unmarked(mut list: MemberList) -> MemberList {
+    for member in list.members.iter_mut().filter(|member| member.labels.is_marked()) {
+        member.labels = member.labels.marked_if(false);
+    }
+    list
 }
 
 fn count_of(list: &MemberList, presence: Presence) -> usize {

@@ -105,12 +105,23 @@ fn object(hash: &[u8], text: impl Fn(&[u8]) -> Option<String>) -> Option<Value> 
     Some(Value::Object(fields))
 }
 
+/// An object with the value of an entry. For a collection that is too long, it has an error instead, so that no script takes
+/// the first elements for all.
+pub fn value_json(entry: &AnyEntry) -> Value {
+    match entry.length {
+        None => json!(NamedBytes("value", &readable(entry))),
+        Some(length) => {
+            json!({"length": length, "error": "the value is left out, because it is above 1 MiB: get this key alone"})
+        }
+    }
+}
+
 #[derive(Serialize)]
 struct EntryJson<'a> {
     #[serde(flatten)]
     key: NamedBytes<'a>,
     #[serde(flatten)]
-    value: NamedBytes<'a>,
+    value: Value,
     /// Most values are strings, so only another kind is named.
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
@@ -121,7 +132,7 @@ struct EntryJson<'a> {
 pub fn entry_json(key: &[u8], entry: &AnyEntry) -> Value {
     json!(EntryJson {
         key: NamedBytes("key", key),
-        value: NamedBytes("value", &readable(entry)),
+        value: value_json(entry),
         kind: Some(entry.kind).filter(|kind| *kind != Kind::String).map(Kind::name),
         version: entry.version.0,
         ttl_ms: entry.ttl_ms,
@@ -206,6 +217,8 @@ mod tests {
         push_string(&mut binary.value, b"\xfe");
         let json = entry_json(b"k", &binary);
         assert_eq!(json["value"], r#"{"base64":{"/w==":"/g==","bmFtZQ==":"QWRh","cXVvdGU=":"Ig=="}}"#);
+        let large = entry_json(b"k", &AnyEntry { length: Some(9), ..hash.clone() });
+        assert!(large.get("value").is_none() && large["length"] == 9 && large["error"].is_string());
         let string = AnyEntry { kind: Kind::String, ..hash };
         assert_eq!(entry_json(b"k", &string)["kind"], Value::Null);
     }

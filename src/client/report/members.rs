@@ -31,7 +31,12 @@ impl MemberDetails {
     }
 
     pub fn labels(&self, node: NodeId) -> Labels {
-        self.0.get(&node).map_or_default(|member| member.labels.clone())
+        self.0.get(&node).map_or_default(|member| member.labels.marked_if(false))
+    }
+
+    /// Whether a member's labels differ from its options, because it has saved a change.
+    pub fn has_saved_labels(&self, node: NodeId) -> bool {
+        self.0.get(&node).is_some_and(|member| member.labels.is_marked())
     }
 
     /// The word for a member's state, for people. Released JSON calls a stopped member dead.

@@ -32,6 +32,7 @@ trait DynRpc: Send + Sync {
     ) -> Boxed<'_, RpcResult>;
     fn linked(&self) -> Vec<NodeId>;
     fn is_linked(&self, node: NodeId) -> bool;
+    fn is_sending_to(&self, node: NodeId) -> bool;
     fn home(&self) -> Option<NodeId>;
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>>;
     fn node_end(&self) -> Option<NodeEnd>;
@@ -51,6 +52,10 @@ macro_rules! delegate {
 
         fn is_linked(&self, node: NodeId) -> bool {
             self.0.is_linked(node)
+        }
+
+        fn is_sending_to(&self, node: NodeId) -> bool {
+            self.0.is_sending_to(node)
         }
 
         fn home(&self) -> Option<NodeId> {

@@ -14,12 +14,14 @@
 //! |---|---|
 //! | `ask_node`, `list` | a request to one node; a listing of all partitions |
 //! | `send_windows`, `renewal_outbox` | backpressure for writes; one message for many renewals of locks |
+//! | `block_traffic` | shares the links among the transfers of datasets |
 //! | `upkeep` | keeps the view of an idle client current |
 //! | `own_swarm`, `silence_check` | decide whether a client follows another swarm of the same name |
 //! | `any_rpc`, `burst`, `driven` | hide the type of the network; make calls cheap and independent in tokio |
 
 pub(super) mod any_rpc;
 pub(super) mod ask_node;
+pub(super) mod block_traffic;
 pub(super) mod burst;
 pub(super) mod call;
 pub(super) mod driven;

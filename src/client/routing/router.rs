@@ -196,12 +196,18 @@ impl Router {
     /// it is unsteady or far away forwards requests without saying so. Only its slow responses show that.
     pub(crate) fn note_latency(&self, took: Duration) {
         if took > SLOW_RESPONSE && !planted(Mutation::ClientKeepsDetour) {
-            let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_IN_NODE);
-            let mut routes = lock(&self.routes);
-            let is_old = routes.requested_at.is_none_or(|at| (self.clock)().since(at) >= interval);
-            routes.needs_refresh |=
-                is_old && took > SLOW_RESPONSE + 3 * routes.view_latency.unwrap_or_default();
+            let view_latency = lock(&self.routes).view_latency.unwrap_or_default();
+            if took > SLOW_RESPONSE + 3 * view_latency {
+                self.note_detour();
+            }
         }
+    }
+
+    /// A request may have gone through another node than the leader. Lets the next one ask for a view, unless that is new.
+    fn note_detour(&self) {
+        let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_IN_NODE);
+        let mut routes = lock(&self.routes);
+        routes.needs_refresh |= routes.requested_at.is_none_or(|at| (self.clock)().since(at) >= interval);
     }
 
     /// Marks the view of `swarm` as stale, because a node has contradicted it: every call requests a new one before it
@@ -386,6 +392,10 @@ impl Router {
             && !tried.avoided.contains(&leader)
         {
             return NextNode::Node(leader);
+        }
+        if leader.is_none() {
+            // A node that forwards the request doesn't name the leader.
+            self.note_detour();
         }
         let linked = self.rpc.linked();
         if let Some(leader) = leader.filter(|leader| !linked.contains(leader)) {

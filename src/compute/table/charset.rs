@@ -37,6 +37,14 @@ impl Charset {
         self.guessed.map_or(Ok(()), |page| Err(RowError::GuessedEncoding(page)))
     }
 
+    /// Fails unless the encoding of this text is certain.
+    pub(super) fn require_known(&self, text: &[u8]) -> Result<(), RowError> {
+        if self.named.is_none() && str::from_utf8(text).is_err() {
+            return Err(text::guess(text).map_or(RowError::UnknownEncoding, RowError::GuessedEncoding));
+        }
+        Ok(())
+    }
+
     /// Checks a row of a table.
     pub(super) fn look_at(&mut self, row: Row<'_>) {
         if !row.bytes.is_ascii() {

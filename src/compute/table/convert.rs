@@ -9,7 +9,7 @@ use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
-use super::{Cells, InputKind, Keying, Purpose, Reading, RowError, TableError, Tally, shown};
+use super::{Cells, Characters, InputKind, Keying, Purpose, Reading, RowError, TableError, Tally, shown};
 use crate::sort::Key;
 use roundtable_core::dataset::{Format, MAX_RECORD_BYTES};
 use roundtable_core::text::{self, Encoding, Reader, TextDecoder};
@@ -28,15 +28,16 @@ pub struct Converter {
     pub(super) parts: Vec<Part>,
     /// Rows so far, without headers and empty rows.
     pub(super) rows: u64,
-    /// The number of cells in the header, until a row has more.
+    /// The most cells of a row, if there is such a limit.
     pub(super) columns: Option<usize>,
-    /// The line of that row.
-    wide: Option<u64>,
-    /// The line of the first row that may be several.
-    joined: Option<u64>,
+    /// The separator of the table that an input of unknown kind looks like. It is read as lines while that does no harm.
+    likely_separator: Option<u8>,
+    /// Whether quotes between tabs may be text, although the first rows didn't show that.
+    doubts_quotes: bool,
     charset: Charset,
-    /// Whether the result depends on the characters of the records, and not only on their order.
-    needs_characters: bool,
+    characters: Characters,
+    /// Whether the program splits each line at spaces, although no field is named.
+    splits_lines: bool,
     scratch: Vec<u8>,
     notes: Vec<String>,
 }
@@ -54,10 +55,11 @@ impl Converter {
             parts,
             rows: 0,
             columns: None,
-            wide: None,
-            joined: None,
+            likely_separator: None,
+            doubts_quotes: true,
             charset: Charset::new(reading.encoding),
-            needs_characters: false,
+            characters: Characters::default(),
+            splits_lines: false,
             scratch,
             notes,
         }
@@ -65,8 +67,14 @@ impl Converter {
 
     /// The same for a program that prints or searches text, and so must get none that is decoded by a guess.
     #[must_use]
-    pub fn needing_characters(self, needs_characters: bool) -> Self {
-        Self { needs_characters, ..self }
+    pub fn needing_characters(self, characters: Characters) -> Self {
+        Self { characters, ..self }
+    }
+
+    /// The same for a program that splits each line at spaces, and so must get no table as lines.
+    #[must_use]
+    pub fn splitting_lines(self, splits_lines: bool) -> Self {
+        Self { splits_lines, ..self }
     }
 
     /// The format of the converted records.
@@ -97,10 +105,16 @@ impl Converter {
             return Ok(false);
         }
         let cut = self.begin(&mut rows, encoding)?;
-        while !self.has_seen_all()
+        let mut record = Vec::new();
+        // Only a search for characters is worth fetching the whole dataset.
+        let mut sampled = if self.likely_separator.is_some() { rows.sample(cut).count() } else { 0 };
+        while (sampled > 0 || self.needs_each_row(cut.syntax))
             && let Some(row) = rows.next(cut)?
         {
-            self.convert(row, &mut Vec::new())?;
+            sampled = sampled.saturating_sub(1);
+            record.clear();
+            self.convert(row, &mut record)
+                .map_err(|cause| TableError::RowInLine { line: row.line, cause })?;
         }
         Ok(true)
     }
@@ -131,6 +145,7 @@ impl Converter {
         // Datasets are cut at line feeds.
         (keying.is_sound()
             && self.charset.unreadable.is_none()
+            && self.likely_separator.is_none()
             && top_bytes <= READ_BYTES
             && cut.syntax != Syntax::Tabs
             && end != LineEnd::Cr)
@@ -165,7 +180,7 @@ impl Converter {
         let needs_cells = self.purpose != Purpose::Rows || !self.by.is_empty();
         let mut is_noted = false;
         loop {
-            if is_as_read && self.has_seen_all() {
+            if is_as_read && !self.needs_each_row(cut.syntax) && self.likely_separator.is_none() {
                 records.extend_from_slice(rows.plain_lines(cut.end));
             }
             let row = if needs_cells { rows.next(cut) } else { rows.next_or_line(cut) };
@@ -178,8 +193,9 @@ impl Converter {
                 ));
             }
             if let Err(cause) = self.convert(row, &mut records) {
-                self.note_unreadable();
-                self.note_joined();
+                if !matches!(cause, RowError::GuessedEncoding(_) | RowError::UnknownEncoding) {
+                    self.note_unreadable();
+                }
                 return Err(TableError::RowInLine { line: row.line, cause });
             }
             if records.len() >= READ_BYTES / 2
@@ -195,7 +211,7 @@ impl Converter {
 
     /// Whether a row needs a note with its line.
     pub(super) fn has_odd_row(&self) -> bool {
-        self.wide.is_some() || self.joined.is_some() || self.charset.unreadable.is_some()
+        self.charset.unreadable.is_some()
     }
 
     fn note_unreadable(&mut self) {
@@ -206,21 +222,8 @@ impl Converter {
         }
     }
 
-    fn note_joined(&mut self) {
-        if let Some(line) = self.joined.take() {
-            self.notes.push(format!(
-                "a quote joins line {line} with lines that look like rows: if quotes are text, give `--as lines -t tab`"
-            ));
-        }
-    }
-
     fn note_oddities(&mut self) {
         self.note_unreadable();
-        self.note_joined();
-        if let Some(line) = self.wide.take() {
-            self.notes
-                .push(format!("line {line} has more cells than the header: is a separator not in quotes?"));
-        }
         for (count, first) in self.parts.iter_mut().filter_map(|part| part.strays.take()) {
             self.notes.push(format!("what is not a number counts as the lowest: {first}, {count} in all"));
         }
@@ -325,7 +328,7 @@ impl Converter {
                 self.charset.look_at(row);
             }
             // A ranking has a header only if the user asks for it.
-            if self.reading.has_header || self.purpose != Purpose::Rank {
+            if self.reading.has_header() || self.purpose != Purpose::Rank {
                 top.push(row.bytes.to_vec());
             }
         }
@@ -351,7 +354,10 @@ impl Converter {
             self.names = names;
             self.form = Some(Form { syntax, end, encoding, top });
         }
-        self.columns = (above > 0).then_some(self.names.len());
+        self.columns = self.most_cells(rows, cut, above > 0);
+        self.doubts_quotes = syntax == Syntax::Table(b'\t')
+            && !self.reading.is_ragged
+            && !rows.sample(cut).any(|row| layout::needs_quotes(row, self.columns));
         if is_table || self.makes_keys() {
             rows.sample(cut)
                 .try_for_each(|row| self.parts.iter_mut().try_for_each(|part| part.look_at(row)))?;
@@ -366,10 +372,22 @@ impl Converter {
         Ok(cut)
     }
 
+    /// The limit for the rows of a table. Without a header, a row with more cells matters only if it shifts a column.
+    fn most_cells(&self, rows: &Source<'_>, cut: Cut, has_header: bool) -> Option<usize> {
+        match has_header {
+            _ if self.reading.is_ragged => None,
+            true => Some(self.names.len()),
+            false if self.parts.is_empty() || !cut.syntax.is_table() => None,
+            false => layout::usual_cells(&Vec::from_iter(rows.sample(cut).take(SAMPLED_ROWS))),
+        }
+    }
+
     /// Says which code page is guessed, or might be that of lines whose characters count.
     fn note_encoding(&mut self, rows: &Source<'_>, encoding: Encoding) {
         let is_sort = matches!(self.purpose, Purpose::Lines | Purpose::Sort { .. });
-        let are_characters = self.reading.kind == InputKind::Unknown && (self.reading.has_header || !is_sort);
+        let are_characters = self.reading.kind == InputKind::Unknown
+            && (self.reading.has_header() || !is_sort)
+            && self.characters != Characters::OfAll;
         self.notes.extend(match (self.reading.encoding, encoding) {
             (None, Encoding::CodePage(page)) => {
                 Some(format!("the encoding is guessed to be {}: --encoding names another", page.name()))
@@ -415,15 +433,14 @@ impl Converter {
             _ if self.named_tabs(rows).iter().any(|row| layout::has_names(*row, &self.named())) => {
                 Syntax::Table(b'\t')
             }
-            (kind, None) => {
-                if kind == InputKind::Unknown && self.may_miss_cells(rows) {
-                    self.notes.push(
-                        "read as lines with spaces between fields: if it is a table, give `--as csv`"
-                            .to_owned(),
-                    );
+            (InputKind::Unknown, None) => {
+                self.likely_separator = layout::likely_separator(rows, self.reading.has_header());
+                if (self.splits_lines && self.likely_separator.is_some()) || self.may_miss_cells(rows) {
+                    return Err(TableError::AmbiguousKind);
                 }
                 Syntax::Lines
             }
+            (InputKind::Lines, None) => Syntax::Lines,
         })
     }
 
@@ -444,11 +461,12 @@ impl Converter {
     fn may_miss_cells(&self, rows: &Source<'_>) -> bool {
         self.by.iter().any(|by| match by.key {
             Some(Key::Fields { first, last }) => {
+                let columns = first as usize - 1..last as usize;
                 let differs =
-                    |row: &Row<'_>| layout::differs_from_fields(*row, first as usize - 1..last as usize);
-                layout::is_likely_table(rows) || layout::with_tabs(rows).iter().any(differs)
+                    |row: &Row<'_>| layout::differs_from_fields(*row, columns.clone(), !by.compare.is_text());
+                self.likely_separator.is_some() || layout::with_tabs(rows).iter().any(differs)
             }
-            None => layout::is_likely_table(rows) || !layout::with_tabs(rows).is_empty(),
+            None => self.likely_separator.is_some(),
             Some(_) => false,
         })
     }
@@ -456,23 +474,18 @@ impl Converter {
     /// The number of rows up to and with the header, and that of columns.
     fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), TableError> {
         let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
-        let mut has_header = self.reading.has_header;
+        let has_header = self.reading.has_header();
         let width = layout::width(&sample);
         if !cut.syntax.is_table() {
             return Ok((usize::from(has_header), width));
         }
         let at = layout::header(&sample, &self.named());
         let is_named = !self.named().is_empty();
-        let Some(&row @ Row { line, .. }) = sample.get(at) else {
+        let Some(&Row { line, bytes, .. }) = sample.get(at) else {
             return Ok((usize::from(has_header), width));
         };
-        if !has_header && !self.reading.has_no_header && layout::looks_like_header(&sample[at..]) {
-            // The row is surely a header if it would be an error as data.
-            has_header = self.parts(&[], true, width)?.iter().any(|part| part.refuses(row));
-            if !has_header {
-                return Err(TableError::AmbiguousHeader { line });
-            }
-            self.notes.push(format!("line {line} looks like a header, and is read as one: give --header"));
+        if self.reading.header.is_none() {
+            return Err(TableError::AmbiguousHeader { line, row: shown(bytes) });
         } else if has_header && !is_named {
             if let Some(second) = layout::second_header(&sample, at) {
                 self.notes.push(format!(
@@ -500,8 +513,38 @@ impl Converter {
         all.iter().map(|by| Part::new(by, names, self.reading.decimal)).collect()
     }
 
-    fn has_seen_all(&self) -> bool {
-        self.parts.iter().all(|part| part.is_seen)
+    /// Whether plain lines can't pass without a look at each.
+    fn needs_each_row(&self, syntax: Syntax) -> bool {
+        self.parts.iter().any(|part| !part.is_seen)
+            || (self.needs_characters(syntax) && self.reading.encoding.is_none())
+    }
+
+    fn needs_characters(&self, syntax: Syntax) -> bool {
+        match self.characters {
+            Characters::Unneeded => false,
+            Characters::OfCells => syntax.is_table(),
+            Characters::OfAll => syntax != Syntax::Records,
+        }
+    }
+
+    /// Fails if a row may not be what it seems.
+    fn check_shape(&self, row: Row<'_>) -> Result<(), RowError> {
+        if let Some(separator) = self.likely_separator
+            && (Row { syntax: Syntax::Table(separator), ..row }).has_open_quote()
+        {
+            return Err(RowError::Torn);
+        }
+        if self.doubts_quotes && layout::joins_rows(row, self.columns) {
+            return Err(RowError::JoinedRows);
+        }
+        if let Some(separator) = row.syntax.of_table()
+            && let Some(columns) = self.columns
+            && memchr_iter(separator, row.bytes).count() >= columns
+            && row.extent() > columns
+        {
+            return Err(RowError::TooManyCells(columns));
+        }
+        Ok(())
     }
 
     /// Appends the record of a row.
@@ -509,17 +552,7 @@ impl Converter {
         if row.is_empty() {
             return Ok(());
         }
-        if self.joined.is_none() && layout::joins_rows(row, self.columns) {
-            self.joined = Some(row.line);
-        }
-        if let Some(separator) = row.syntax.of_table()
-            && let Some(columns) = self.columns
-            && memchr_iter(separator, row.bytes).count() >= columns
-            && row.extent() > columns
-        {
-            self.columns = None;
-            self.wide = Some(row.line);
-        }
+        self.check_shape(row)?;
         if row.syntax.is_table() {
             self.charset.look_at(row);
         }
@@ -534,8 +567,9 @@ impl Converter {
             return Ok(());
         }
         let content = start + if format == Format::Records { 4 } else { 0 };
-        if self.needs_characters && !out[content..].is_ascii() {
+        if self.needs_characters(row.syntax) && !out[content..].is_ascii() {
             self.charset.refuse_guess()?;
+            self.charset.require_known(&out[content..])?;
         }
         if format == Format::Records {
             let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);

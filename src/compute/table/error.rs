@@ -8,6 +8,7 @@ use roundtable_core::dataset::MAX_RECORD_BYTES;
 use roundtable_core::text::CodePage;
 
 const DECIMAL_ADVICE: &str = "give `--decimal .` or `--decimal ,`";
+const KIND_ADVICE: &str = "give `--as csv` to read its cells, or `--as lines` if it is plain text";
 
 /// Why an input cannot be converted.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +30,10 @@ pub enum TableError {
     TooLong { line: u64, has_quotes: bool },
     #[error("both `{0}` and `,` could separate the cells: name the separator with -t")]
     AmbiguousSeparator(char),
-    #[error("line {line} looks like a header, so give --header, or --no-header if it is data")]
-    AmbiguousHeader { line: u64 },
+    #[error("line {line} is {row}: give --header if it names the columns, or --no-header if it is data")]
+    AmbiguousHeader { line: u64, row: String },
+    #[error("this looks like a table, but would be split at spaces: {KIND_ADVICE}")]
+    AmbiguousKind,
     #[error("{cell} may have a decimal mark or a thousands separator: {DECIMAL_ADVICE}")]
     AmbiguousMark { cell: String },
     #[error("the columns {one} and {other} are both called {name}: give a number")]
@@ -74,6 +77,21 @@ pub enum RowError {
     TooLong,
     #[error("this is not UTF-8, so name its encoding; a likely one is `--encoding {}`", .0.name())]
     GuessedEncoding(CodePage),
+    #[error(
+        "this is not UTF-8, so name its encoding, as in `--encoding windows-1252`, or give `--encoding bytes`"
+    )]
+    UnknownEncoding,
+    #[error("this looks like a row of a table with a line break in a cell: {KIND_ADVICE}")]
+    Torn,
+    #[error(
+        "this row has more than {0} cells, so a separator may lack its quotes; if the further cells are meant, give --ragged"
+    )]
+    TooManyCells(usize),
+    #[error(
+        "a quote joins this line with lines that look like rows: give `--as lines -t tab` if quotes are text, or --ragged \
+         if they make one cell"
+    )]
+    JoinedRows,
     #[error("{cell} is not a number{advice}")]
     NotNumber { cell: String, advice: &'static str },
     #[error("{cell} is not a number with the decimal mark `{mark}` of its column")]

@@ -147,12 +147,6 @@ impl Part {
         if let Key::Fields { first, .. } = self.key { Some(first as usize - 1) } else { None }
     }
 
-    /// Whether this row has text where a number or a date must be.
-    pub(super) fn refuses(&self, row: Row<'_>) -> bool {
-        matches!(self.compare, Compare::Numbers | Compare::Dates(_) | Compare::JoinedDates(_))
-            && self.column().and_then(|at| row.cells().nth(at)).is_some_and(|cell| layout::is_text(&cell))
-    }
-
     /// How many cells that are no numbers it has seen since the state `before`. `None`: something else has changed too,
     /// such as the notation.
     pub(super) fn strays_since(&self, before: &Self) -> Option<u64> {

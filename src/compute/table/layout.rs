@@ -8,6 +8,7 @@ use memchr::{memchr, memchr_iter};
 
 use super::rows::{Cut, LineEnd, Row, Rows, Syntax};
 use super::{TableError, date, number, shown};
+use crate::sort::first_cell;
 
 /// Rows that are looked at.
 pub(super) const SAMPLED_ROWS: usize = 200;
@@ -43,7 +44,11 @@ pub(super) fn declared(text: &[u8]) -> Option<u8> {
 }
 
 fn sampled(rows: &Rows<impl Read>, separator: u8) -> Vec<Row<'_>> {
-    let cut = Cut { syntax: Syntax::Table(separator), end: LineEnd::Cr };
+    sampled_as(rows, Syntax::Table(separator))
+}
+
+fn sampled_as(rows: &Rows<impl Read>, syntax: Syntax) -> Vec<Row<'_>> {
+    let cut = Cut { syntax, end: LineEnd::Cr };
     rows.sample(cut).filter(|row| !row.is_empty()).take(SAMPLED_ROWS).collect()
 }
 
@@ -67,19 +72,40 @@ pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<O
     }
 }
 
-/// Whether lines are a table with semicolons or commas beyond doubt.
-pub(super) fn is_likely_table(rows: &Rows<impl Read>) -> bool {
-    b";,".iter().any(|&byte| {
-        let sample = sampled(rows, byte);
-        sample.len() > 1
-            && Fit::of(&sample, byte)
-                .is_some_and(|fit| fit.score == 2 * sample.len() && fit.stands == Stands::Alone)
-    })
+/// The separator, if nearly all lines below a title are the rows of a table with semicolons or commas. A space after each
+/// separator is usual in logs, which have no header.
+pub(super) fn likely_separator(rows: &Rows<impl Read>, has_header: bool) -> Option<u8> {
+    let least = if has_header { Stands::InSentences } else { Stands::Alone };
+    let is_likely = |byte: &u8| {
+        let sample = sampled(rows, *byte);
+        let Some(fit) = Fit::of(&sample, *byte).filter(|fit| fit.stands >= least) else { return false };
+        let fits = |row: &&Row<'_>| row.cells().count() == fit.width && !has_bare_quote(row.bytes, *byte);
+        let title = sample.iter().take_while(|row| !fits(row)).count();
+        let fitting = sample.iter().filter(fits).count();
+        let others = sample.len() - title - fitting;
+        fitting > title.max(1) && others <= (fitting + 6) / 10
+    };
+    // Between tabs, commas are text, as in the output of `frequency`.
+    declared(rows.ahead())
+        .or_else(|| b";,".iter().copied().find(is_likely).filter(|_| with_tabs(rows).is_empty()))
+}
+
+/// Whether a cell that doesn't begin with a quote has one, as in JSON and in the logs of web servers.
+fn has_bare_quote(mut row: &[u8], separator: u8) -> bool {
+    while !row.is_empty() {
+        let (cell, end) = first_cell(row, separator);
+        if row[0] != b'"' && cell.contains(&b'"') {
+            return true;
+        }
+        row = row.get(end + 1..).unwrap_or_default();
+    }
+    false
 }
 
 /// The first rows of a text as a table with tabs; none unless most of them have the same number of cells.
 pub(super) fn with_tabs(rows: &Rows<impl Read>) -> Vec<Row<'_>> {
-    let sample = sampled(rows, b'\t');
+    let syntax = if quotes_are_text(rows) { Syntax::Tabs } else { Syntax::Table(b'\t') };
+    let sample = sampled_as(rows, syntax);
     let width = Fit::of(&sample, b'\t').map(|fit| fit.width);
     let fitting = sample.iter().filter(|row| Some(row.cells().count()) == width).count();
     if 2 * fitting > sample.len() { sample } else { Vec::new() }
@@ -103,7 +129,7 @@ pub(super) fn quotes_are_text(rows: &Rows<impl Read>) -> bool {
     width > 1 && fit(&lines, width) && !has_one_line_per_row && !are_all_broken
 }
 
-/// Whether a row of a table with tabs, and perhaps a header of so many `columns`, may be several rows with stray quotes.
+/// Whether a row of a table with tabs, and perhaps so many `columns`, may be several rows with stray quotes.
 pub(super) fn joins_rows(row: Row<'_>, columns: Option<usize>) -> bool {
     if row.syntax != Syntax::Table(b'\t') || memchr(b'\n', row.bytes).is_none() {
         return false;
@@ -113,6 +139,11 @@ pub(super) fn joins_rows(row: Row<'_>, columns: Option<usize>) -> bool {
     width > 1
         && widths.all(|other| other == width)
         && columns.map_or_else(|| has_quoted_tab(row), |columns| columns == width)
+}
+
+/// Whether a row shows that quotes are no text: it has a line break or a tab in a cell, and can't be several rows.
+pub(super) fn needs_quotes(row: Row<'_>, columns: Option<usize>) -> bool {
+    (row.bytes.contains(&b'\n') || has_quoted_tab(row)) && !joins_rows(row, columns)
 }
 
 fn has_quoted_tab(row: Row<'_>) -> bool {
@@ -132,12 +163,13 @@ pub(super) fn decimal_mark(rows: &[Row<'_>]) -> Option<u8> {
     marks.next().filter(|mark| marks.all(|other| other == *mark))
 }
 
-/// Whether one of these columns, counted from 0, is not the field between spaces, or has a number that lines don't know.
-pub(super) fn differs_from_fields(row: Row<'_>, columns: Range<usize>) -> bool {
+/// Whether one of these columns, counted from 0, is not the field between spaces, or `is_numeric` and has a number that
+/// lines don't know.
+pub(super) fn differs_from_fields(row: Row<'_>, columns: Range<usize>, is_numeric: bool) -> bool {
     let mut fields = Row { syntax: Syntax::Lines, ..row }.cells().skip(columns.start);
     row.cells().take(columns.end).skip(columns.start).any(|cell| {
         let is_plain = str::from_utf8(&cell).is_ok_and(|cell| cell.parse::<f64>().is_ok());
-        fields.next().unwrap_or_default() != cell || !is_plain && number::is_number(&cell)
+        fields.next().unwrap_or_default() != cell || is_numeric && !is_plain && number::is_number(&cell)
     })
 }
 
@@ -242,6 +274,11 @@ pub(super) fn width(rows: &[Row<'_>]) -> usize {
     usual(rows.iter().map(|row| row.extent()).filter(|extent| *extent > 0)).unwrap_or(1)
 }
 
+/// The number of cells that most rows have, with empty ones.
+pub(super) fn usual_cells(rows: &[Row<'_>]) -> Option<usize> {
+    usual(rows.iter().filter(|row| !row.is_empty()).map(|row| row.cells().count()))
+}
+
 /// Which row is the header, if the table has one: the first that has these names, or else the first that is no title.
 pub(super) fn header(rows: &[Row<'_>], names: &[&str]) -> usize {
     let width = width(rows);
@@ -270,7 +307,7 @@ pub(super) fn second_header(rows: &[Row<'_>], first: usize) -> Option<usize> {
 }
 
 /// Whether the first row has text in a column in which most others have numbers or dates.
-pub(super) fn looks_like_header(rows: &[Row<'_>]) -> bool {
+fn looks_like_header(rows: &[Row<'_>]) -> bool {
     let [first, rest @ ..] = rows else { return false };
     // For each column: whether the first row has text, and how many more figures than texts are below.
     let mut columns: Vec<_> = first.cells().map(|cell| (is_text(&cell), 0)).collect();
@@ -282,7 +319,7 @@ pub(super) fn looks_like_header(rows: &[Row<'_>]) -> bool {
     columns.iter().any(|(has_name, surplus)| *has_name && *surplus > 0)
 }
 
-pub(super) fn is_text(cell: &[u8]) -> bool {
+fn is_text(cell: &[u8]) -> bool {
     !cell.trim_ascii().is_empty() && !is_figure(cell)
 }
 

@@ -1,7 +1,8 @@
 //! Lines and tables as users have them, for sorts and for the built-in programs: the part without network and disk.
 //!
 //! **Guarantee.** Encoding, line ends, separator, quotes, empty rows and the notation of numbers and dates make no
-//! difference. What can be read in two ways is an error that names the line, or gets a note.
+//! difference. What can be read in two ways is an error that names the line and an option. A choice that hardly
+//! ever changes the result gets a note.
 //! Rows come back byte for byte.
 //!
 //! **Method.** Only a reader that goes through an input from its beginning knows its header, its line numbers and its
@@ -104,10 +105,10 @@ pub struct Reading {
     pub kind: InputKind,
     /// By default that of a table is found, and lines have spaces and tabs.
     pub separator: Option<u8>,
-    /// Whether the first row names the columns.
-    pub has_header: bool,
-    /// Whether the first row is data, even if it looks like a header.
-    pub has_no_header: bool,
+    /// Whether the first row names the columns. A table can't be read without knowing that, and lines have no header.
+    pub header: Option<bool>,
+    /// Whether rows may have more cells than the header.
+    pub is_ragged: bool,
     /// The decimal mark of a table; by default it is found for each column.
     pub decimal: Option<u8>,
     /// For inputs without a byte order mark; by default UTF-8 or bytes. Only the order of a table may rest on a guess.
@@ -119,8 +120,24 @@ pub struct Reading {
 impl Reading {
     /// Whether nodes find the fields of such records by themselves.
     pub fn is_plain(self) -> bool {
-        !self.kind.is_table() && self.separator.is_none() && !self.has_header
+        !self.kind.is_table() && self.separator.is_none() && !self.has_header()
     }
+
+    fn has_header(self) -> bool {
+        self.header == Some(true)
+    }
+}
+
+/// The text whose characters a program needs, and not only its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Characters {
+    /// It counts or prints whole rows, which get their bytes back.
+    #[default]
+    Unneeded,
+    /// It groups or prints cells. Plain text may have any bytes, as logs do.
+    OfCells,
+    /// It searches for text that is not ASCII.
+    OfAll,
 }
 
 /// What the nodes get for each row.

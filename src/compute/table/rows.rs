@@ -327,9 +327,9 @@ impl<'a> Row<'a> {
             .map_or(0, |(at, _)| at)
     }
 
-    /// Whether this is a row of a table with nothing in its cells.
+    /// Whether this is a row of a table with nothing in its cells. A table of one column writes an empty value as `""`.
     pub(super) fn is_empty(self) -> bool {
-        let Some(separator) = self.syntax.of_table() else { return false };
+        let Some(separator) = self.syntax.of_table().filter(|_| self.bytes != b"\"\"") else { return false };
         self.bytes.iter().all(|byte| [separator, b'"', b' ', b'\t'].contains(byte)) && self.extent() == 0
     }
 }

@@ -12,13 +12,13 @@ use roundtable_core::text::testing::saved;
 const CSV: Reading = Reading {
     kind: InputKind::Csv,
     separator: None,
-    has_header: false,
-    has_no_header: false,
+    header: Some(false),
+    is_ragged: false,
     decimal: None,
     encoding: None,
     prefers_commas: false,
 };
-const HEADED: Reading = Reading { has_header: true, ..CSV };
+const HEADED: Reading = Reading { header: Some(true), ..CSV };
 const LINES: Reading = Reading { kind: InputKind::Lines, ..CSV };
 const SORT: Purpose = Purpose::Sort { stable: false, unique: false, reverse: false };
 const UNIQUE: Purpose = Purpose::Sort { stable: false, unique: true, reverse: false };
@@ -372,20 +372,71 @@ fn cells_are_sorted_by_their_value() {
 }
 
 #[test]
-fn tabs_in_lines_separate_named_columns_or_get_a_note() {
-    let named = Reading { has_header: true, ..Reading::default() };
+fn tabs_in_lines_separate_named_columns_and_are_refused_if_fields_would_differ() {
+    let named = Reading { header: Some(true), ..Reading::default() };
     let result = run(named, SORT, "n:n", &[b"city\tn\nNew York\t20\nOslo\t3\n"]);
     assert_eq!(result, Ok(("city\tn\nOslo\t3\nNew York\t20\n".to_owned(), String::new())));
     assert_eq!(sorted(named, "b:n", "a b\tc\nx 20\ty\nz 3\ty\n"), "a b\tc\nz 3\ty\nx 20\ty\n");
-    for (text, has_note) in [
+    for (text, is_refused) in [
         ("New York\t20\nOslo\t3\n", true),
         ("\t20\tx\na\t3\tx\n", true),
         ("a\t1,5\nb\t1,25\n", true),
         ("a,\t20\tx y\nb\t3\tz\n", false),
+        // The output of `word-count`.
+        ("\"so\t20\n$5\t1\nend\"\t3\n", false),
     ] {
-        let (_, notes) = run(Reading::default(), SORT, "2:n", &[text.as_bytes()]).unwrap();
-        assert_eq!(notes.contains("--as csv"), has_note, "{text}");
+        let result = run(Reading::default(), SORT, "2:n", &[text.as_bytes()]);
+        assert_eq!(result.err().map(|it| it.contains("--as csv")), is_refused.then_some(true), "{text}");
     }
+}
+
+#[test]
+fn a_table_of_unknown_kind_is_read_as_lines_only_where_that_does_no_harm() {
+    let headed = Reading { header: Some(true), ..Reading::default() };
+    let late = format!("id,note\n{}2,\"call\nback\"\n", "1,paid\n".repeat(READ_BYTES / 4));
+    let wide = format!("{}Stone, Inc,9\n", "Ann Lee,3\n".repeat(20));
+    for (reading, by, text) in [
+        (Reading::default(), "2", "Ann Lee;30\nBo Roe;4\n"),
+        (Reading::default(), "2", "\"Ann \"\"A\"\" Lee\",30\nBo Roe,4\n"),
+        (Reading::default(), "2", &wide),
+        (Reading::default(), "2", "sep=:\nAnn Lee:30\n"),
+        (Reading::default(), "2", "Sales report\nAnn Lee,3\nBo Roe,4\nCy Ng,5\nDi Wu,6\nThe end\n"),
+        (headed, "2", "who, n\nAnn Lee, 3\n"),
+        (headed, "n", "who,n\nAnn Lee,3\n"),
+        (Reading::default(), "", "id,note\n2,\"call\nback\"\n1,paid\n"),
+        (headed, "", &late),
+    ] {
+        assert!(refused(reading, by, text).contains("`--as csv` to read its cells, or `--as lines`"), "{by}");
+    }
+    assert_eq!(run_on_nodes(headed, SORT, "", &["id,note\n1,paid\n".to_owned()]), None);
+    for (by, text) in [
+        ("", "a,1\nb,2\n"),
+        ("2", "10:00:00,123 INFO up\n10:00:01,456 WARN slow\n"),
+        ("2", "{\"a\":1,\"b\": 2}\n{\"a\":1,\"b\": 3}\n"),
+        ("2", "h a \"GET /?x=a,b\"\nh b \"GET /?x=c,d\"\n"),
+        ("2", "Lee,Ann\t2\nRoe,Bo\t3\n"),
+        ("2", "so a, then\nso b, too\n"),
+    ] {
+        assert_eq!(
+            run(Reading::default(), SORT, by, &[text.as_bytes()]),
+            Ok((text.to_owned(), String::new()))
+        );
+    }
+}
+
+#[test]
+fn a_row_with_too_many_cells_is_refused_unless_the_table_is_ragged() {
+    let rows = "Al,4\nBo,5,\nCy,6\nZoe,7,200\nZoe,8\n";
+    for (reading, text) in [(HEADED, format!("name,n\n{rows}")), (CSV, format!("Ab,3\n{rows}"))] {
+        assert!(refused(reading, "2:n", &text).starts_with("line 5: this row has more than 2 cells"));
+        assert_eq!(sorted(Reading { is_ragged: true, ..reading }, "2:n", &text), text);
+    }
+    assert_eq!(sorted(CSV, "", rows), rows, "no column is shifted");
+}
+
+#[test]
+fn an_empty_value_of_one_column_is_a_row() {
+    assert_eq!(sorted(HEADED, "", "email\nb\n\"\"\n\na\n"), "email\n\"\"\na\nb\n");
 }
 
 #[test]
@@ -414,7 +465,7 @@ fn the_separator_and_the_header_are_found() {
         (HEADED, "who", "who,n\n", "who,n\n"),
         (HEADED, "who", "", ""),
         (
-            Reading { has_header: true, ..LINES },
+            Reading { header: Some(true), ..LINES },
             "pid:n",
             "CMD  PID\nsh  30\nls 4\n",
             "CMD  PID\nls 4\nsh  30\n",
@@ -473,10 +524,7 @@ fn what_is_wrong_or_ambiguous_is_refused_with_its_line() {
 fn what_may_surprise_gets_a_note() {
     for (reading, by, text, expected) in [
         (HEADED, "1", "Title\nname,n\nZoe,3\n", "line 2 is read as the header"),
-        (HEADED, "2:n", "name,n\nAl,4\nZoe,1,200\n", "line 3 has more cells"),
         (CSV, "2:g", "a,1\nb,n/a\nc,?\n", "`n/a` in line 2, 2 in all"),
-        (Reading::default(), "2", "Ann Lee;30\nBo Roe;4\n", "--as csv"),
-        (CSV, "2:n", "name,n\nZoe,R$ 3\n", "line 1 looks like a header, and is read as one"),
         (CSV, "2", "a,12/31/2023\n", "dates such as `12/31/2023` are sorted as text: `--by 2:d`"),
         (CSV, "2:g", "a,7-Mar-2022\n", "`--by 2:d`"),
         (CSV, "", "2023/10/10,a\n2023/2/1,b\n", "`--by 1:d`"),
@@ -498,10 +546,15 @@ fn a_separator_or_header_in_doubt_is_never_chosen_in_silence() {
     }
     let (_, notes) = run(HEADED, SORT, "1", &[b"Sales, first quarter\nwho,n\nz,5\na,7\n"]).unwrap();
     assert!(notes.starts_with("line 1 is read as the header; if it is line 2"), "{notes}");
-    for text in ["who,n\nz,5\na,n/a\nb,7\n", "Title\nname,day\nZoe,2024-01-31\n"] {
-        assert!(refused(CSV, "1", text).ends_with("give --header, or --no-header if it is data"), "{text}");
+    for (text, start) in [
+        ("who,n\nz,5\n", "line 1 is `who,n`: give --header"),
+        ("name,city\nzoe,Oslo\n", "line 1 is `name,city`"),
+        ("1,2\n3,4\n", "line 1 is `1,2`"),
+        ("Title\nname,day\nZoe,2024-01-31\n", "line 2 is `name,day`"),
+    ] {
+        assert!(refused(Reading { header: None, ..CSV }, "2:n", text).starts_with(start), "{text}");
     }
-    assert_eq!(sorted(Reading { has_no_header: true, ..CSV }, "1", "who,n\nz,5\na,7\n"), "a,7\nwho,n\nz,5\n");
+    assert_eq!(sorted(CSV, "1", "who,n\nz,5\na,7\n"), "a,7\nwho,n\nz,5\n");
 }
 
 #[test]
@@ -509,7 +562,10 @@ fn no_result_has_text_that_was_decoded_by_a_guess() {
     let table = &b"city,n\nZ\xfcrich,1\n"[..];
     let cells_of = |column: &str| {
         let converter = Converter::new(HEADED, Purpose::Cell, vec![column.parse().unwrap()]);
-        converter.needing_characters(true).read(table, |_| true).map_err(|error| error.to_string())
+        converter
+            .needing_characters(Characters::OfCells)
+            .read(table, |_| true)
+            .map_err(|error| error.to_string())
     };
     assert!(cells_of("city").unwrap_err().ends_with("`--encoding windows-1252`"));
     assert_eq!(cells_of("n"), Ok(()));
@@ -517,6 +573,23 @@ fn no_result_has_text_that_was_decoded_by_a_guess() {
     for inputs in [[table, utf8], [utf8, table]] {
         assert!(run_on_bytes(HEADED, SORT, "n", &inputs).unwrap_err().ends_with("save all as UTF-8"));
     }
+}
+
+#[test]
+fn text_in_no_known_encoding_is_neither_grouped_by_cells_nor_searched() {
+    let late = ["a,1\n".repeat(READ_BYTES / 4).as_bytes(), b"K\xf6ln,2\n"].concat();
+    let is_refused = |reading, characters| {
+        let converter = || Converter::new(reading, Purpose::Rows, Vec::new()).needing_characters(characters);
+        let error = converter().read(&late[..], |_| true).err().map(|error| error.to_string());
+        let of_dataset =
+            converter().takes_as_it_is(Format::Lines, &late[..]).err().map(|error| error.to_string());
+        assert!(!reading.is_plain() || of_dataset == error, "{of_dataset:?}");
+        error.inspect(|it| assert!(it.starts_with("line 65537: this is not UTF-8"), "{it}")).is_some()
+    };
+    let needs = [Characters::Unneeded, Characters::OfCells, Characters::OfAll];
+    assert_eq!(needs.map(|it| is_refused(CSV, it)), [false, true, true]);
+    assert_eq!(needs.map(|it| is_refused(LINES, it)), [false, false, true]);
+    assert!(!is_refused(Reading { encoding: Some(Encoding::Plain), ..CSV }, Characters::OfAll));
 }
 
 #[test]
@@ -701,7 +774,7 @@ fn quotes_between_tabs_are_text_if_each_line_is_a_row() {
     }
     let late =
         [top, &"2\tLow\t1977\n".repeat(READ_BYTES / 10), "4\t\"Heroes\t1977\n1\t12\"\t1980\n"].concat();
-    assert!(read(tabs, &late).1.starts_with("a quote joins line 26216 with"));
+    assert!(refused(tabs, "id:n", &late).starts_with("line 26216: a quote joins this line with"));
 }
 
 #[test]

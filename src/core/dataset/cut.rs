@@ -1,10 +1,15 @@
 //! Cuts a stream of bytes into blocks of whole records.
 
+use memchr::{memchr_iter, memrchr};
+
 use super::MAX_BLOCK_BYTES;
 use super::format::{Format, RecordError, Search};
+use crate::buffers;
 
 /// Bytes that are added to the buffer at once, so that little is left to copy when a block is cut off.
 const PIECE_BYTES: usize = 16 * 1024;
+/// A stream that is longer than this is likely to fill a block, so its buffer gets the full size at once.
+const SHORT_BYTES: usize = 128 * 1024;
 
 /// A full block, or the last one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +74,14 @@ impl Cutter {
     }
 
     fn push_piece(&mut self, bytes: &[u8], full: &mut Vec<Block>) -> Result<(), CutError> {
+        if self.buffer.len() + bytes.len() > SHORT_BYTES && self.buffer.capacity() < MAX_BLOCK_BYTES {
+            self.buffer = block_buffer(&self.buffer);
+        }
         self.buffer.extend_from_slice(bytes);
+        if self.format == Format::Lines && self.buffer.len() <= MAX_BLOCK_BYTES {
+            self.count_lines(bytes);
+            return Ok(());
+        }
         if self.format != Format::Bytes {
             match self.cut_records(full) {
                 Err(_) if self.falls_back => (self.format, self.records) = (Format::Bytes, 0),
@@ -82,6 +94,15 @@ impl Cutter {
         }
         self.whole = self.buffer.len();
         Ok(())
+    }
+
+    /// Counts the lines that end in the last piece, which can't fill the block. That is faster than finding each end.
+    fn count_lines(&mut self, piece: &[u8]) {
+        if let Some(last) = memrchr(b'\n', piece) {
+            self.whole = self.buffer.len() - piece.len() + last + 1;
+            self.records += u32::try_from(memchr_iter(b'\n', piece).count()).unwrap_or(u32::MAX);
+            self.search = Search::default();
+        }
     }
 
     fn cut_records(&mut self, full: &mut Vec<Block>) -> Result<(), CutError> {
@@ -136,8 +157,7 @@ impl Cutter {
     fn cut(&mut self) -> Block {
         // A stream that has filled one block is likely to fill the next, and a buffer that grows is copied.
         let goes_on = self.buffer.len() > self.whole;
-        let mut rest = Vec::with_capacity(if goes_on { MAX_BLOCK_BYTES + PIECE_BYTES } else { 0 });
-        rest.extend_from_slice(&self.buffer[self.whole..]);
+        let rest = if goes_on { block_buffer(&self.buffer[self.whole..]) } else { Vec::new() };
         self.buffer.truncate(self.whole);
         let bytes = std::mem::replace(&mut self.buffer, rest);
         self.before += u64::from(self.records);
@@ -148,6 +168,13 @@ impl Cutter {
     fn error(&self, error: RecordError) -> CutError {
         CutError { record: self.before + u64::from(self.records) + 1, error }
     }
+}
+
+/// A buffer with room for a whole block, which begins with these bytes.
+fn block_buffer(start: &[u8]) -> Vec<u8> {
+    let mut buffer = buffers::take(MAX_BLOCK_BYTES + PIECE_BYTES);
+    buffer.extend_from_slice(start);
+    buffer
 }
 
 #[cfg(test)]

@@ -26,8 +26,12 @@ pub const MAX_BLOCK_BYTES: usize = 1024 * 1024;
 pub const MAX_RECORD_BYTES: usize = MAX_BLOCK_BYTES;
 /// Most blocks of a dataset: up to 32 GiB. Its manifest is then as long as the longest value.
 pub const MAX_BLOCKS: usize = 32 * 1024;
+/// No dataset is longer. One with records holds a little less, because its blocks end between records.
+pub const MAX_DATASET_BYTES: u64 = MAX_BLOCKS as u64 * MAX_BLOCK_BYTES as u64;
 /// How long nodes keep the blocks of a dataset that is not sealed, after the last request of its writer.
 pub const UNSEALED_TTL: Duration = Duration::from_secs(900);
+/// The longest that nodes keep the blocks of a dataset that was replaced, for the reads that have begun.
+pub const REPLACED_TTL: Duration = Duration::from_mins(10);
 /// Prefix of the names of datasets that are scripts of Redis clients.
 pub const SCRIPT_PREFIX: &str = ".script/";
 /// Most encoded bytes of a [`BlockInfo`]: four 32-bit numbers.

@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::frame::{self, FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
+use super::frame::{FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
+use super::frames_out::{Body, FramesOut};
 use roundtable_core::congestion::{CongestionWindow, PIECE_BYTES, SMALL_BYTES};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -38,7 +39,7 @@ pub(crate) struct Bulk {
     /// When more than half of the window was last in use, or it was halved.
     used_at: Timestamp,
     waiting: VecDeque<Waiting>,
-    // Invariant: the sum of the lengths of `rest` in `waiting`.
+    // Invariant: the sum of `rest_bytes` in `waiting`.
     waiting_bytes: usize,
     /// The number of waiting frames of each flow that has some.
     flows: VecMap<Flow, usize>,
@@ -54,8 +55,9 @@ pub(crate) struct Bulk {
 
 #[derive(Debug)]
 struct Waiting {
-    /// What is left of the encoded frame.
-    rest: Bytes,
+    /// What is left of the encoded frame, and its length.
+    rest: VecDeque<Bytes>,
+    rest_bytes: usize,
     flow: Option<Flow>,
     /// Its id, if it is a request.
     request: Option<u64>,
@@ -111,10 +113,10 @@ impl Bulk {
     /// Sends a frame, or lets it wait. `false`: it is refused, because `out` and the waiting frames would exceed `limit`.
     pub(crate) fn push(
         &mut self,
-        (kind, id, body): (FrameKind, u64, &[u8]),
+        (kind, id, body): (FrameKind, u64, Body<'_>),
         flow: Option<Flow>,
         limit: usize,
-        out: &mut Vec<u8>,
+        out: &mut FramesOut,
         now: Timestamp,
     ) -> bool {
         let bytes = FRAME_OVERHEAD_BYTES + body.len();
@@ -134,17 +136,23 @@ impl Bulk {
             return false;
         }
         if goes {
-            frame::append(out, kind, id, body);
+            out.append(kind, id, body);
             self.count(bytes, out, now);
             return true;
         }
         if kind == FrameKind::Response {
-            frame::append(out, FrameKind::Coming, id, &[]);
+            out.append(FrameKind::Coming, id, Body::EMPTY);
         }
-        let mut whole = Vec::new();
-        frame::append(&mut whole, kind, id, body);
+        let mut whole = FramesOut::default();
+        whole.append(kind, id, body);
         let request = (kind == FrameKind::Request).then_some(id);
-        self.waiting.push_back(Waiting { rest: whole.into(), flow, request, is_begun: false });
+        self.waiting.push_back(Waiting {
+            rest: whole.into_parts(),
+            rest_bytes: bytes,
+            flow,
+            request,
+            is_begun: false,
+        });
         self.waiting_bytes += bytes;
         if let Some(flow) = flow {
             *self.flows.entry(flow).or_default() += 1;
@@ -154,7 +162,7 @@ impl Bulk {
     }
 
     /// The other end has confirmed the oldest mark.
-    pub(crate) fn confirm(&mut self, out: &mut Vec<u8>, now: Timestamp) {
+    pub(crate) fn confirm(&mut self, out: &mut FramesOut, now: Timestamp) {
         let Some(Mark { bytes, sent_at, is_probing }) = self.marks.pop_front() else { return };
         self.unconfirmed -= bytes;
         self.confirmations += 1;
@@ -171,16 +179,16 @@ impl Bulk {
     pub(crate) fn withdraw(&mut self, request: u64) {
         let at = self.waiting.iter().position(|frame| frame.request == Some(request) && !frame.is_begun);
         if let Some(frame) = at.and_then(|at| self.waiting.remove(at)) {
-            self.waiting_bytes -= frame.rest.len();
+            self.waiting_bytes -= frame.rest_bytes;
         }
     }
 
     /// Sends all that waits, at once.
-    pub(crate) fn flush(mut self, out: &mut Vec<u8>) {
+    pub(crate) fn flush(mut self, out: &mut FramesOut) {
         while self.send_piece(PIECE_BYTES, out).is_some() {}
     }
 
-    fn release(&mut self, out: &mut Vec<u8>, now: Timestamp) {
+    fn release(&mut self, out: &mut FramesOut, now: Timestamp) {
         while let Some(most) = self.congestion.next_piece(self.unconfirmed)
             && let Some(bytes) = self.send_piece(most, out)
         {
@@ -191,23 +199,24 @@ impl Bulk {
     }
 
     /// Returns the size of the piece; `None`: nothing waits.
-    fn send_piece(&mut self, most: usize, out: &mut Vec<u8>) -> Option<usize> {
+    fn send_piece(&mut self, most: usize, out: &mut FramesOut) -> Option<usize> {
         let first = self.waiting.front_mut()?;
-        let piece = first.rest.split_to(most.min(first.rest.len()));
+        let length = most.min(first.rest_bytes);
         first.is_begun = true;
-        frame::append(out, FrameKind::Piece, 0, &piece);
-        self.waiting_bytes -= piece.len();
-        if first.rest.is_empty()
+        out.append_piece(&mut first.rest, length);
+        first.rest_bytes -= length;
+        self.waiting_bytes -= length;
+        if first.rest_bytes == 0
             && let Some(flow) = self.waiting.pop_front().and_then(|frame| frame.flow)
             && let Some(count @ 2..) = self.flows.remove(&flow)
         {
             self.flows.insert(flow, count - 1);
         }
-        Some(piece.len())
+        Some(length)
     }
 
     /// Notes bytes that were sent, and marks them if that is due.
-    fn count(&mut self, bytes: usize, out: &mut Vec<u8>, now: Timestamp) {
+    fn count(&mut self, bytes: usize, out: &mut FramesOut, now: Timestamp) {
         self.unconfirmed += bytes;
         self.unmarked += bytes;
         if self.unmarked >= self.congestion.piece() {
@@ -220,7 +229,7 @@ impl Bulk {
                 sent_at: now,
                 is_probing,
             });
-            frame::append(out, FrameKind::Mark, 0, &[]);
+            out.append(FrameKind::Mark, 0, Body::EMPTY);
         }
     }
 }
@@ -236,7 +245,9 @@ mod tests {
     /// A sender, a link with a queue, and a receiver.
     struct Wire {
         bulk: Bulk,
-        out: Vec<u8>,
+        out: FramesOut,
+        /// The bytes that are on their way.
+        queue: Vec<u8>,
         reader: FrameReader,
         bytes_per_ms: usize,
         round_trip: Duration,
@@ -251,7 +262,8 @@ mod tests {
         fn new(bytes_per_ms: usize, round_trip_ms: u64) -> Self {
             Self {
                 bulk: Bulk::new(),
-                out: Vec::new(),
+                out: FramesOut::default(),
+                queue: Vec::new(),
                 reader: FrameReader::default(),
                 bytes_per_ms,
                 round_trip: Duration::from_millis(round_trip_ms),
@@ -264,16 +276,20 @@ mod tests {
 
         fn push(&mut self, id: u64, bytes: usize, flow: Option<Flow>) -> bool {
             let kind = if flow.is_some() { FrameKind::Message } else { FrameKind::Request };
-            self.bulk.push((kind, id, &vec![7; bytes]), flow, LIMIT, &mut self.out, self.now)
+            self.bulk.push((kind, id, vec![7; bytes][..].into()), flow, LIMIT, &mut self.out, self.now)
         }
 
         /// Runs until all has arrived; returns the milliseconds that it took.
         fn run(&mut self) -> u64 {
             let start = self.now;
-            while !self.out.is_empty() || !self.confirmations.is_empty() {
+            while !self.out.is_empty() || !self.queue.is_empty() || !self.confirmations.is_empty() {
                 self.now = self.now + Duration::from_millis(1);
-                self.longest_queue = self.longest_queue.max(self.out.len());
-                self.reader.feed(self.out.drain(..self.bytes_per_ms.min(self.out.len())).as_slice());
+                for part in self.out.parts() {
+                    self.queue.extend_from_slice(part);
+                }
+                self.out.clear();
+                self.longest_queue = self.longest_queue.max(self.queue.len());
+                self.reader.feed(self.queue.drain(..self.bytes_per_ms.min(self.queue.len())).as_slice());
                 while let Some(frame) = self.reader.next().unwrap() {
                     match frame.kind {
                         FrameKind::Mark => self.confirmations.push_back(self.now + self.round_trip),

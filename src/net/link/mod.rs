@@ -12,6 +12,7 @@ pub(crate) mod batching;
 pub(crate) mod bulk;
 pub(crate) mod connection;
 pub(crate) mod frame;
+pub(crate) mod frames_out;
 pub(crate) mod heartbeat;
 pub(crate) mod moves;
 pub(crate) mod outbox;
@@ -42,12 +43,13 @@ use crate::future::boxed;
 use batching::stand_back;
 use bulk::Flow;
 use frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
+use frames_out::{Body, FramesOut};
 pub use heartbeat::Heartbeat;
 use heartbeat::{HeartbeatConfig, Pulse, StallTimer, UNWATCHED};
 use outbox::{Outbox, PushError, QueueBudget, Sink};
 use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
-use roundtable_core::codec::decode;
+use roundtable_core::codec::{Encoded, decode_sharing};
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::NodeId;
 use roundtable_core::request_map::RequestMap;
@@ -77,14 +79,12 @@ const BUSY_BYTES: usize = 4 * 1024;
 const MAX_PENDING_CALLS: usize = 65_536;
 /// The longest that a call waits, whatever its caller asks for.
 const MAX_CALL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// After its soft timeout, a caller checks this often whether its request or the response is still on its way.
+/// A caller checks this often whether its large request is still leaving, or a late response is on its way.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// Bytes in one read at first: enough for most clients, of which a node may have thousands.
 const FIRST_READ_BYTES: usize = 4 * 1024;
 /// Maximum number of bytes in one read.
 const READ_BYTES: usize = 64 * 1024;
-/// A larger buffer is freed when it is empty.
-const RETAINED_BYTES: usize = 256 * 1024;
 /// How long closing a link may take: flushing, and waiting until the other end closes.
 const GOODBYE_LIMIT: Duration = Duration::from_millis(500);
 /// Maximum length of the reason in a goodbye.
@@ -95,7 +95,7 @@ const SAID_GOODBYE: u64 = u64::MAX;
 /// The reason for the end of a link if no other is known.
 const CLOSED: &str = "connection closed";
 /// The reason for the loss of a call, unless the other end has closed the link.
-const BROKE: &str = "the link broke";
+const BROKE: &str = RpcError::BROKE;
 
 /// One link, shared by its callers, its responders and its task.
 pub(crate) struct Link {
@@ -227,11 +227,12 @@ impl Link {
     /// `forwards` another one, its caller learns of a large response too.
     pub(crate) async fn call(
         &self,
-        body: &[u8],
+        body: &Encoded,
         soft_timeout: Duration,
         limit: Duration,
         forwards: Option<&Responder>,
     ) -> Result<Bytes, CallError> {
+        let body = Body::from(body);
         if body.len() > MAX_BODY_BYTES {
             return Err(CallError::NotSent("the request is too large"));
         }
@@ -257,23 +258,32 @@ impl Link {
             .push(FrameKind::Request, id, body)
             .map_err(|error| CallError::NotSent(error.reason()))?;
         let end = now + limit.min(MAX_CALL);
-        let mut until = end.min(now + soft_timeout.min(MAX_CALL) + allowance(body.len()));
-        let mut was_leaving = call.is_bulk;
+        let soft_timeout = soft_timeout.min(MAX_CALL);
+        let mut until = end.min(now + soft_timeout + allowance(body.len()));
+        let mut is_leaving = call.is_bulk;
         loop {
-            match tokio::time::timeout_at(until, &mut answered).await {
+            let look_at = if is_leaving { until.min(Instant::now() + LOOK_AGAIN) } else { until };
+            match tokio::time::timeout_at(look_at, &mut answered).await {
                 Ok(Ok(outcome)) => {
                     // The reader has removed it.
                     std::mem::forget(call);
                     return outcome;
                 }
                 Ok(Err(_)) => return Err(CallError::Lost(BROKE)),
-                Err(_) if until < end && (was_leaving || self.is_coming(id)) => {
-                    was_leaving = self.requests.with_bulk(|bulk, _| bulk.holds(id)) == Some(true);
-                    until = end.min(until + LOOK_AGAIN);
+                // The soft timeout counts from when the request has left.
+                Err(_) if look_at < end && is_leaving => {
+                    is_leaving = self.requests.with_bulk(|bulk, _| bulk.holds(id)) == Some(true);
+                    until = end.min(until.max(look_at + soft_timeout.max(LOOK_AGAIN)));
                 }
-                Err(_) => return Err(CallError::Lost("timed out")),
+                Err(_) if until < end && self.is_coming(id) => until = end.min(until + LOOK_AGAIN),
+                Err(_) => return Err(CallError::Lost(RpcError::TIMED_OUT)),
             }
         }
+    }
+
+    /// Whether large requests or responses wait to be sent.
+    pub(crate) fn has_waiting_bulk(&self) -> bool {
+        self.requests.with_bulk(|bulk, _| bulk.waiting_bytes() > 0) == Some(true)
     }
 
     fn is_coming(&self, id: u64) -> bool {
@@ -332,14 +342,14 @@ impl Link {
                 // A member repeats several messages at a time, and nobody waits for them: they can share a packet.
                 let shares = is_followed || is_repetition(kind, body);
                 let push = if shares { Outbox::push_for_writer } else { Outbox::push };
-                push(&self.messages, kind, id, body)
+                push(&self.messages, kind, id, body.into())
             }),
-            None => self.messages.push(FrameKind::Message, 0, body),
+            None => self.messages.push(FrameKind::Message, 0, body.into()),
         })
     }
 
     pub(crate) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
-        sent(body, || self.messages.push_bulk(FrameKind::Message, 0, body, flow))
+        sent(body, || self.messages.push_bulk(FrameKind::Message, 0, body.into(), flow))
     }
 
     /// The bytes of bulk messages that would go at once now.
@@ -393,7 +403,7 @@ impl Link {
     }
 
     fn push_control_on(&self, channel: Channel, kind: FrameKind, id: u64) {
-        if self.outbox(channel).push_control(kind, id, &[]) == Err(PushError::Full) {
+        if self.outbox(channel).push_control(kind, id, Body::EMPTY) == Err(PushError::Full) {
             self.stop_unread();
         }
     }
@@ -509,10 +519,11 @@ impl Responder {
 
     /// Sends the response; at most [`MAX_MESSAGE_BYTES`](roundtable_core::codec::MAX_MESSAGE_BYTES). If it is too large or the
     /// queue is full, the caller learns that there is no response.
-    #[expect(clippy::needless_pass_by_value, reason = "callers have encoded it for this")]
-    pub fn send(mut self, body: Vec<u8>) {
+    pub fn send(mut self, body: impl Into<Encoded>) {
+        let encoded = body.into();
+        let body = Body::from(&encoded);
         self.answered = body.len() <= MAX_BODY_BYTES
-            && self.link.requests.push(FrameKind::Response, self.id, &body) != Err(PushError::Full);
+            && self.link.requests.push(FrameKind::Response, self.id, body) != Err(PushError::Full);
     }
 }
 
@@ -655,7 +666,7 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
             link.requests.flush_bulk();
             link.messages.flush_bulk();
             // If the queue is full, the peer only sees that the connection closed.
-            let _ = link.requests.push_control(FrameKind::Goodbye, first_refused, why.as_bytes());
+            let _ = link.requests.push_control(FrameKind::Goodbye, first_refused, why.as_bytes().into());
             link.requests.close();
             link.messages.close();
             let all_ended = async { while tasks.join_next().await.is_some() {} };
@@ -668,27 +679,17 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
 }
 
 async fn write(writer: Arc<Sink>, outbox: &Outbox) -> End {
-    let mut batch = Vec::new();
+    let mut batch = FramesOut::default();
     let written: io::Result<()> = async {
         while outbox.wait(&writer).await {
             // Other tasks that are ready may add frames to this batch.
             stand_back().await;
             outbox.take(&mut batch);
-            let mut rest = &*batch;
-            while !rest.is_empty() {
-                let written =
-                    poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_write(context, rest)).await?;
-                outbox.note_written(written);
-                rest = &rest[written..];
-                if written == 0 {
-                    return Err(io::ErrorKind::WriteZero.into());
-                }
+            for part in batch.parts() {
+                write_part(&writer, outbox, part).await?;
             }
-            poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_flush(context)).await?;
             batch.clear();
-            if batch.capacity() > RETAINED_BYTES {
-                batch = Vec::new();
-            }
+            poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_flush(context)).await?;
         }
         poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_close(context)).await
     }
@@ -697,6 +698,18 @@ async fn write(writer: Arc<Sink>, outbox: &Outbox) -> End {
         Ok(()) => End::Broken("closed here".to_owned()),
         Err(error) => broken(&error),
     }
+}
+
+async fn write_part(writer: &Sink, outbox: &Outbox, mut rest: &[u8]) -> io::Result<()> {
+    while !rest.is_empty() {
+        let written = poll_fn(|context| Pin::new(&mut *lock(writer)).poll_write(context, rest)).await?;
+        outbox.note_written(written);
+        rest = &rest[written..];
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+    }
+    Ok(())
 }
 
 async fn read<R: AsyncRead + Unpin>(
@@ -778,7 +791,7 @@ fn handle(
         }
         FrameKind::Response => link.answer(id, Ok(body)),
         FrameKind::NotServed => link.answer(id, Err(CallError::Lost(RpcError::HUNG_UP))),
-        FrameKind::Overloaded => link.answer(id, Err(CallError::NotSent("the node is overloaded"))),
+        FrameKind::Overloaded => link.answer(id, Err(CallError::NotSent(RpcError::OVERLOADED))),
         // Messages may be lost: their senders repeat the important ones.
         FrameKind::Message => {
             if let Some(unhandled) = unhandled
@@ -828,7 +841,7 @@ fn clean(text: &str) -> String {
 /// Sends an encoded request over a link, and decodes the response.
 pub(crate) async fn exchange(
     link: &Link,
-    body: &[u8],
+    body: &Encoded,
     (soft_timeout, limit): (Duration, Duration),
     forwards: Option<&Responder>,
 ) -> Result<Response, RpcError> {
@@ -836,7 +849,7 @@ pub(crate) async fn exchange(
         CallError::NotSent(why) => RpcError::NotSent(why),
         CallError::Lost(why) => RpcError::Lost(why),
     })?;
-    decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
+    decode_sharing(&response).map_err(|_| RpcError::Lost("the response is malformed"))
 }
 
 #[cfg(test)]
@@ -873,7 +886,7 @@ mod tests {
         for (bytes, is_announced, seconds) in [(10, false, 1), (10, true, 30), (100_000, false, 30)] {
             let (link, started) = (link_with(Role::Member), Instant::now());
             let first = Responder { link: link_with(Role::Client), id: 9, answered: true, is_waiting: false };
-            let body = vec![0; bytes];
+            let body = vec![0; bytes].into();
             let announce = async { is_announced.then(|| link.note_coming(1)) };
             let (outcome, _) = tokio::join!(link.call(&body, soft_timeout, limit, Some(&first)), announce);
             assert!(outcome.is_err());
@@ -936,11 +949,12 @@ mod tests {
         let crossing = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             theirs.close("it is shutting down");
-            ours.call(b"crossing", limit, limit, None).await
+            ours.call(&b"crossing".to_vec().into(), limit, limit, None).await
         };
+        let first = b"taken".to_vec().into();
         let (taken, crossing, ..) = tokio::join!(
             biased;
-            ours.call(b"taken", limit, limit, None),
+            ours.call(&first, limit, limit, None),
             crossing,
             run(&ours, requests.0.compat(), messages.0.compat(), &inbound, rhythm),
             run(&theirs, requests.1.compat(), messages.1.compat(), &inbound, rhythm),
@@ -960,9 +974,10 @@ mod tests {
             let _their_ends = (!is_closed).then_some((requests.1, messages.1));
             let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
             let rhythm = rhythm_with(Role::Member);
+            let body = b"waits".to_vec().into();
             let (outcome, _) = tokio::join!(
                 biased;
-                link.call(b"waits", limit, limit, None),
+                link.call(&body, limit, limit, None),
                 run(&link, requests.0.compat(), messages.0.compat(), &inbound, rhythm),
             );
             assert_eq!(outcome, Err(CallError::Lost(why)));
@@ -973,7 +988,7 @@ mod tests {
         let link = link_with(Role::Client);
         let (requests, mut their_requests) = tokio::io::duplex(buffer);
         let (messages, _their_messages) = tokio::io::duplex(1024);
-        link.requests.push(FrameKind::Response, 1, &vec![0; response]).unwrap();
+        link.requests.push(FrameKind::Response, 1, vec![0; response][..].into()).unwrap();
         let heartbeats = async {
             let mut heartbeat = Vec::new();
             frame::append(&mut heartbeat, FrameKind::Heartbeat, 0, &[]);

@@ -19,9 +19,11 @@ use tokio::sync::Notify;
 use super::batching::Batching;
 use super::bulk::{Bulk, Flow};
 use super::frame::{self, FrameKind, MAX_BODY_BYTES};
+use super::frames_out::{Body, FramesOut};
 use roundtable_core::congestion::SMALL_BYTES;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
+use roundtable_wire::RpcError;
 
 /// Maximum number of queued bytes per substream. As many may wait as bulk, and be in the batch that is
 /// being written.
@@ -33,7 +35,7 @@ const MAX_QUEUED_CONTROL_BYTES: usize = 256 * 1024;
 /// The writing half of a substream. The writer's task owns it.
 pub(crate) type Sink = Mutex<Box<dyn AsyncWrite + Send + Unpin>>;
 
-/// Frames to be written, as one buffer.
+/// Frames to be written, as one batch.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     queue: Mutex<Queue>,
@@ -48,7 +50,7 @@ pub(crate) struct Outbox {
 #[derive(Debug)]
 struct Queue {
     // Invariant: self.held() <= 2 * MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, and the headers of pieces.
-    bytes: Vec<u8>,
+    bytes: FramesOut,
     /// `None`: all frames go whole and in order.
     bulk: Option<Box<Bulk>>,
     closed: bool,
@@ -64,30 +66,27 @@ impl Queue {
         self.bytes.len() + self.bulk.as_ref().map_or(0, |bulk| bulk.waiting_bytes())
     }
 
-    fn append(&mut self, limit: usize, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    fn append(&mut self, limit: usize, kind: FrameKind, id: u64, body: Body<'_>) -> Result<(), PushError> {
         if self.closed {
             return Err(PushError::Closed);
         }
         if self.bytes.len() + frame::FRAME_OVERHEAD_BYTES + body.len() > limit {
             return Err(PushError::Full);
         }
-        frame::append(&mut self.bytes, kind, id, body);
+        self.bytes.append(kind, id, body);
         Ok(())
     }
 
     /// Writes what an idle substream takes without waiting, and returns the number of bytes. The writer finds the rest,
     /// and any error. Yamux sends what it has taken without a flush.
     fn write_at_once(&mut self) -> Option<usize> {
-        if !self.batching.is_idle() || self.bytes.len() > SMALL_BYTES {
-            return None;
-        }
+        let bytes = self.bytes.if_small().filter(|_| self.batching.is_idle())?;
         let sink = self.lent.upgrade()?;
         let mut context = Context::from_waker(Waker::noop());
-        let Poll::Ready(Ok(written)) = Pin::new(&mut *lock(&sink)).poll_write(&mut context, &self.bytes)
-        else {
+        let Poll::Ready(Ok(written)) = Pin::new(&mut *lock(&sink)).poll_write(&mut context, bytes) else {
             return None;
         };
-        self.bytes.drain(..written);
+        bytes.drain(..written);
         self.writes += 1;
         Some(written)
     }
@@ -102,7 +101,7 @@ pub(crate) enum PushError {
 impl PushError {
     pub(crate) fn reason(&self) -> &'static str {
         match self {
-            Self::Full => "the send queue is full",
+            Self::Full => RpcError::QUEUE_FULL,
             Self::Closed => "the link is down",
         }
     }
@@ -113,7 +112,7 @@ impl Outbox {
     pub(crate) fn new(budget: Option<Arc<QueueBudget>>) -> Self {
         Self {
             queue: Mutex::new(Queue {
-                bytes: Vec::new(),
+                bytes: FramesOut::default(),
                 bulk: Some(Box::new(Bulk::new())),
                 closed: false,
                 batching: Batching::default(),
@@ -128,7 +127,7 @@ impl Outbox {
     }
 
     /// Queues a frame. Large requests and responses are bulk.
-    pub(crate) fn push(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push(&self, kind: FrameKind, id: u64, body: Body<'_>) -> Result<(), PushError> {
         let has_share = |budget: &QueueBudget| {
             let bytes = self.waiting.load(Ordering::Relaxed) + body.len();
             bytes <= budget.limit.saturating_sub(budget.used.load(Ordering::Relaxed))
@@ -143,7 +142,7 @@ impl Outbox {
     }
 
     /// Queues a short frame, and leaves it to the writer, which sends it with those that follow at once.
-    pub(crate) fn push_for_writer(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push_for_writer(&self, kind: FrameKind, id: u64, body: Body<'_>) -> Result<(), PushError> {
         self.change(|queue| {
             queue.lent = Weak::new();
             queue.append(MAX_QUEUED_BYTES, kind, id, body)
@@ -155,7 +154,7 @@ impl Outbox {
         &self,
         kind: FrameKind,
         id: u64,
-        body: &[u8],
+        body: Body<'_>,
         flow: Option<Flow>,
     ) -> Result<(), PushError> {
         self.change(|queue| match &mut queue.bulk {
@@ -169,12 +168,12 @@ impl Outbox {
     }
 
     /// Queues a short frame, even above the normal limits.
-    pub(crate) fn push_control(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push_control(&self, kind: FrameKind, id: u64, body: Body<'_>) -> Result<(), PushError> {
         self.change(|queue| queue.append(MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, kind, id, body))
     }
 
     /// Lets `work` use the bulk and the queued bytes. `None`: this substream has no bulk, or is closed.
-    pub(crate) fn with_bulk<T>(&self, work: impl FnOnce(&mut Bulk, &mut Vec<u8>) -> T) -> Option<T> {
+    pub(crate) fn with_bulk<T>(&self, work: impl FnOnce(&mut Bulk, &mut FramesOut) -> T) -> Option<T> {
         self.change(|queue| Some(work(queue.bulk.as_mut().filter(|_| !queue.closed)?, &mut queue.bytes)))
     }
 
@@ -228,7 +227,7 @@ impl Outbox {
 
     /// Swaps the queued bytes with the empty `batch`. Report with [`note_written`](Self::note_written) when they are
     /// written.
-    pub(crate) fn take(&self, batch: &mut Vec<u8>) {
+    pub(crate) fn take(&self, batch: &mut FramesOut) {
         let mut queue = lock(&self.queue);
         std::mem::swap(&mut queue.bytes, batch);
         queue.writes += 1;
@@ -317,7 +316,9 @@ mod tests {
         }
 
         fn push(&self, bytes: usize) {
-            self.outbox.push(FrameKind::Request, 1, &vec![0; bytes - FRAME_OVERHEAD_BYTES]).unwrap();
+            self.outbox
+                .push(FrameKind::Request, 1, vec![0; bytes - FRAME_OVERHEAD_BYTES][..].into())
+                .unwrap();
         }
 
         fn writer_waits(&self) {
@@ -326,7 +327,7 @@ mod tests {
 
         /// The bytes that callers have written, and those that the writer takes now.
         fn written(&mut self) -> (usize, usize) {
-            let mut batch = Vec::new();
+            let mut batch = FramesOut::default();
             self.outbox.take(&mut batch);
             self.outbox.note_written(batch.len());
             (self.other_end.read(&mut [0; KIB]).now_or_never().map_or(0, Result::unwrap), batch.len())
@@ -372,7 +373,10 @@ mod tests {
     fn frames_for_the_writer_go_together_on_an_idle_substream() {
         let mut substream = Substream::idle();
         substream.writer_waits();
-        substream.outbox.push_for_writer(FrameKind::Request, 1, &[0; 20 - FRAME_OVERHEAD_BYTES]).unwrap();
+        substream
+            .outbox
+            .push_for_writer(FrameKind::Request, 1, [0; 20 - FRAME_OVERHEAD_BYTES][..].into())
+            .unwrap();
         substream.push(20);
         assert_eq!(substream.written(), (0, 40));
     }
@@ -391,14 +395,15 @@ mod tests {
         let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)))).collect();
         let body = vec![0; KIB];
         let queued = outboxes.iter().map(|outbox| {
-            let frames = (0..10_000).take_while(|_| outbox.push(FrameKind::Response, 1, &body).is_ok());
+            let frames =
+                (0..10_000).take_while(|_| outbox.push(FrameKind::Response, 1, body[..].into()).is_ok());
             frames.count()
         });
         let queued: Vec<_> = queued.collect();
         for (frames, share) in queued.iter().zip([512, 256, 128, 64, 32]) {
             assert!((share * 9 / 10..=share).contains(frames), "{queued:?}");
         }
-        outboxes[0].push_control(FrameKind::NotServed, 1, &[]).unwrap();
+        outboxes[0].push_control(FrameKind::NotServed, 1, Body::EMPTY).unwrap();
         drop(outboxes);
         assert_eq!(budget.used.load(Ordering::Relaxed), 0);
     }
@@ -407,10 +412,10 @@ mod tests {
     fn written_bytes_are_free_again() {
         let budget = QueueBudget::new(100 * KIB);
         let outbox = Outbox::new(Some(Arc::clone(&budget)));
-        let mut batch = Vec::new();
+        let mut batch = FramesOut::default();
         assert_eq!(outbox.progress(), None);
         for round in 0..1000 {
-            outbox.push(FrameKind::Response, 1, &[0; KIB]).unwrap();
+            outbox.push(FrameKind::Response, 1, [0; KIB][..].into()).unwrap();
             outbox.take(&mut batch);
             assert_eq!(outbox.progress(), Some(round * batch.len() as u64));
             outbox.note_written(batch.len());

@@ -69,7 +69,7 @@ async fn relayed(
     (soft_timeout, limit): (Duration, Duration),
 ) -> Result<Response, RpcError> {
     let timeout_ms = u32::try_from(soft_timeout.as_millis()).unwrap_or(u32::MAX);
-    let body = encode(&Request::Relay { to, timeout_ms, request });
+    let body = Request::Relay { to, timeout_ms, request }.encoded();
     match exchange(link, &body, (soft_timeout, limit), None).await? {
         Response::Refused(Refusal::NotLeader { .. }) => Err(NO_LINK),
         Response::Unknown => Err(RpcError::Lost("the relay got no response")),

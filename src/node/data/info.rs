@@ -241,7 +241,11 @@ impl NodeDirectory {
         self.dir.save(LINEAGE_FILE, &encode(&(swarm, lineage)))
     }
 
-    fn keep_or_forget(&self, name: &str, contents: Option<impl Serialize>) -> Result<(), FileError> {
+    pub(super) fn keep_or_forget(
+        &self,
+        name: &str,
+        contents: Option<impl Serialize>,
+    ) -> Result<(), FileError> {
         contents.map_or_else(|| self.dir.forget(name), |contents| self.dir.save(name, &encode(&contents)))
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod account;
 mod closing;
 mod former;
 mod info;
+mod labels;
 mod older;
 pub(crate) mod restoring;
 mod superseded;
@@ -36,6 +37,7 @@ use tokio_util::task::TaskTracker;
 pub(super) use former::FormerSwarm;
 pub use info::DataDirInfo;
 pub(super) use info::LastStart;
+pub(super) use labels::SavedLabels;
 
 use closing::CLOSE_TIMEOUT;
 use roundtable_client::backup::Header;

@@ -28,6 +28,7 @@ use crate::start::local_nodes::LocalNodes;
 use crate::start::{obstacles, twins};
 use roundtable_client::Client;
 use roundtable_client::connection::new_client;
+use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::sync::lock;
 use roundtable_net::future::boxed;
@@ -77,6 +78,7 @@ pub struct Node {
     pub(crate) swarm: String,
     pub(crate) reach: Reach,
     departure_note: Option<PathBuf>,
+    received_ticket: Option<Hidden<String>>,
     pub(crate) is_durable: bool,
     pub(crate) restoring: Arc<restoring::Restoring>,
     pub(crate) tasks: Mutex<JoinSet<()>>,
@@ -99,6 +101,7 @@ pub(crate) struct Parts {
     pub(crate) has_mdns: bool,
     pub(crate) owns_process: bool,
     pub(crate) departure_note: Option<PathBuf>,
+    pub(crate) received_ticket: Option<Hidden<String>>,
     pub(crate) restoring: Arc<restoring::Restoring>,
     pub(crate) runtime: Runtime,
     pub(crate) worker: services::WorkerSetup,
@@ -159,6 +162,7 @@ impl Node {
             swarm: parts.swarm,
             reach: parts.reach,
             departure_note: parts.departure_note,
+            received_ticket: parts.received_ticket,
             is_durable,
             restoring: parts.restoring,
             tasks: Mutex::new(tasks),
@@ -212,6 +216,12 @@ impl Node {
     #[doc(hidden)]
     pub fn departure_note(&self) -> Option<&Path> {
         self.departure_note.as_deref()
+    }
+
+    /// The ticket that this start has got for a [code](NodeBuilder::join). A node in memory needs it for its next start,
+    /// because a code works only once. It contains the swarm's secret.
+    pub fn received_ticket(&self) -> Option<&str> {
+        self.received_ticket.as_ref().map(|ticket| ticket.0.as_str())
     }
 
     /// Whether the swarm has no secret, so that any process that reaches the node may join.

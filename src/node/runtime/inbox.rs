@@ -16,7 +16,7 @@ use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use crate::services::{Requester, Services};
 use roundtable_core::access::Rights;
-use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
+use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, decode_sharing};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
@@ -107,7 +107,7 @@ pub(crate) enum Respond {
 impl Respond {
     pub(crate) fn send(self, response: Response) {
         match self {
-            Self::There(responder) => responder.send(encode(&response)),
+            Self::There(responder) => responder.send(response.encoded()),
             // The caller may have given up.
             Self::Here(caller) => drop(caller.send(response)),
             Self::RenewalBatch(others, at) => others.put(at, response.into()),
@@ -315,7 +315,7 @@ impl Inlet {
             return self.refusals.refuse(respond);
         };
         // Boxed at once, because each move would copy it.
-        let request: Box<Request> = match decode(body) {
+        let request: Box<Request> = match decode_sharing(body) {
             Ok(request) => request,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "request", arrived) {

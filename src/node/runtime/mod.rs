@@ -21,6 +21,7 @@ pub(super) mod dial_back;
 pub(crate) mod dissolve;
 mod forwards;
 pub(crate) mod inbox;
+mod labels;
 pub(crate) mod relay;
 pub(crate) mod rpc;
 
@@ -36,7 +37,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::data::NodeDirectory;
+use super::data::{NodeDirectory, SavedLabels};
 use super::runtime::counters::{Counted, Counters};
 use super::runtime::dissolve::{AttemptResult, DissolveAttempt};
 use super::runtime::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
@@ -150,6 +151,8 @@ pub(super) struct Runtime {
     last_act: Option<(String, Timestamp)>,
     /// The data directory, if the node has one.
     data: Option<NodeDirectory>,
+    /// The labels, if the node saves their changes.
+    labels: Option<SavedLabels>,
     disk: StallDetector,
     inbox: Inbox,
     batching: Batching,
@@ -193,6 +196,7 @@ impl Runtime {
             saving_access: JoinSet::new(),
             last_act: None,
             data: None,
+            labels: None,
             disk: StallDetector::default(),
             forwarder: Forwarder::new(Arc::clone(&inbox.refusals)),
             inbox,
@@ -501,6 +505,12 @@ impl Runtime {
             }
             Request::Node(NodeRequest::DialBack(DialBack { node })) => self.dial_back(node, respond, now),
             Request::Node(NodeRequest::CountCacheHits(_)) => respond.send(self.rpc.services.cache_hits()),
+            Request::Node(NodeRequest::GetReport(_)) => {
+                respond.send(self.rpc.services.report(roundtable_wire::Member::report(&self.protocol)));
+            }
+            Request::Node(NodeRequest::ChangeLabels(change)) => {
+                respond.send(self.change_labels(&change, now));
+            }
             Request::Access(request) => self.serve_access(*request, respond, now),
             _ => self.ask_core(request, respond, arrived, now),
         }

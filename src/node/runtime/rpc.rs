@@ -44,7 +44,7 @@ impl NodeRpc {
             Asked::Service(answer) => {
                 // Boxed, like the wait below: every request would otherwise copy their space.
                 let answer = Box::pin(tokio::time::timeout(timeout, answer)).await;
-                return answer.map_err(|_| RpcError::Lost("timed out"))?;
+                return answer.map_err(|_| RpcError::Lost(RpcError::TIMED_OUT))?;
             }
         };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
@@ -99,6 +99,10 @@ impl Rpc for NodeRpc {
         node == self.me || self.net.reaches(node)
     }
 
+    fn is_sending_to(&self, node: NodeId) -> bool {
+        self.net.is_sending_to(node)
+    }
+
     fn home(&self) -> Option<NodeId> {
         Some(self.me)
     }
@@ -124,6 +128,6 @@ async fn answered(timeout: Duration, response: oneshot::Receiver<Response>) -> R
     match tokio::time::timeout(timeout, response).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(_)) => Err(RpcError::Lost("the node stopped")),
-        Err(_) => Err(RpcError::Lost("timed out")),
+        Err(_) => Err(RpcError::Lost(RpcError::TIMED_OUT)),
     }
 }

@@ -32,7 +32,9 @@ use roundtable_client::Client;
 use roundtable_core::id::NodeId;
 use roundtable_net::future::{Boxed, boxed};
 use roundtable_storage::BlockStore;
-use roundtable_wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
+use roundtable_wire::{
+    BlockSpace, EncodedReport, NodeReport, NodeRequest, NodeResponse, Request, Response, RpcError,
+};
 
 /// The services of one node.
 #[derive(Debug)]
@@ -87,6 +89,14 @@ impl Services {
     pub(crate) fn cache_hits(&self) -> Response {
         let hits = self.cache_hits.get().map_or(0, |hits| hits.load(Ordering::Relaxed));
         Response::Node(NodeResponse::CountCacheHits(hits))
+    }
+
+    /// The response to a request for the node's report, of which the protocol has given its part.
+    pub(crate) fn report(&self, mut report: NodeReport) -> Response {
+        let store = self.blocks.store();
+        report.block_space =
+            Some(BlockSpace { used: store.used(), limit: store.budget(), free: store.free() });
+        Response::Node(NodeResponse::GetReport(EncodedReport(report)))
     }
 
     /// Starts the background tasks, which run until `stop`. Each that needs a client gets its own.

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use super::{Blocks, Mailboxes};
 use roundtable_client::Client;
@@ -59,6 +60,8 @@ pub struct Members {
     pub(super) sent: Arc<Mutex<Vec<Hop>>>,
     /// A member that has its links, but never responds to a request about blocks.
     pub(super) hung: Option<NodeId>,
+    /// Until this time, requests about blocks fail with this error.
+    pub(super) congested: Option<(Instant, RpcError)>,
     /// The level that the members report.
     pub(super) level: Level,
 }
@@ -85,6 +88,7 @@ impl Members {
             requests: Arc::default(),
             sent: Arc::default(),
             hung: None,
+            congested: None,
             level: MemberMetadata::default().level,
             directory: Arc::new(directory),
         }
@@ -118,7 +122,11 @@ impl Rpc for Members {
                 }
                 if self.hung == Some(to) {
                     tokio::time::sleep(timeout).await;
-                    return Err(RpcError::Lost("no response"));
+                    return Err(RpcError::Lost(RpcError::TIMED_OUT));
+                }
+                if let Some((_, error)) = self.congested.clone().filter(|(until, _)| Instant::now() < *until)
+                {
+                    return Err(error);
                 }
                 Ok(self.blocks[&to].ask(swarm, request).await)
             }

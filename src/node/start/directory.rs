@@ -49,6 +49,7 @@ impl Start {
             None => (None, Identity::generate()),
         };
         self.history.missing_backup = missing_backup(self.options.data_dir.as_deref(), self.options.backup)?;
+        self.redeem_code().await?;
         self.history.departure = data.as_ref().and_then(|data| self.departure(data));
         let swarm = self.swarm_name()?;
         if let Some(data) = &data

@@ -11,7 +11,7 @@ use super::directory::Directory;
 use super::plan::Plan;
 use super::steps::{Resources, Start};
 use crate::data::restoring::Restoring;
-use crate::data::{LastStart, NodeDirectory};
+use crate::data::{LastStart, NodeDirectory, SavedLabels};
 use crate::handle::Parts;
 use crate::machine::reach::{Reach, listen};
 use crate::runtime::inbox::{Inlet, inlet};
@@ -20,6 +20,7 @@ use crate::services::{Services, WorkerSetup};
 use crate::start::local_nodes::LocalNodes;
 use crate::{Node, machine};
 use roundtable_client::StartError;
+use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::os::{self, Machine};
 use roundtable_core::time::Clock;
@@ -70,7 +71,8 @@ impl Start {
             data.keep_runtime_directory(plan.registration.as_ref().and_then(|(here, _)| here.apart()))?;
         }
 
-        let config = self.core_config(&swarm, &plan, announced, resources)?;
+        let mut config = self.core_config(&swarm, &plan, announced, resources)?;
+        let labels = self.resume_labels(directory.data.as_ref(), me, &mut config);
         let resume = self.history.membership.take().map(|kept| kept.resume);
         let mut protocol = Protocol::new(me, config, resume, rand::rng().random(), Clock.now());
         protocol.set_namesake(plan.namesake);
@@ -91,13 +93,15 @@ impl Start {
         let signals = Arc::new(signals(&protocol));
         let runtime =
             Runtime::new(protocol, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
-                .with_data(directory.data);
+                .with_data(directory.data)
+                .saving_labels(labels);
         let memory = self.options.job_memory.unwrap_or(resources.shares.jobs);
         let node = Node::assemble(Parts {
             rpc,
             signals,
             search: self.search(&swarm, &plan.seeds),
             departure_note: self.held_back_by().map(std::path::Path::to_owned),
+            received_ticket: self.received_ticket.take(),
             swarm,
             has_mdns: self.has_mdns(&plan.reach),
             owns_process: self.options.owns_process,
@@ -110,6 +114,28 @@ impl Start {
             node.keep_registered(local_nodes);
         }
         Ok(node)
+    }
+
+    /// Applies the saved changes of the labels, if the node saves them. A program decides on its labels at each start.
+    fn resume_labels(
+        &self,
+        data: Option<&NodeDirectory>,
+        me: NodeId,
+        config: &mut ProtocolConfig,
+    ) -> Option<SavedLabels> {
+        let labels =
+            data.filter(|_| self.options.owns_process)?.resume_labels(&config.labels.marked_if(false));
+        config.labels = labels.announced();
+        if labels.is_changed() {
+            tracing::warn!(
+                "a saved change of `roundtable label` applies, so this node has the labels `{}` instead of `{}`. To undo \
+                 it, run `roundtable label {} --reset`.",
+                labels.present,
+                labels.given,
+                me.with_name(self.options.name.as_deref().unwrap_or_default())
+            );
+        }
+        Some(labels)
     }
 
     /// The store for the blocks of datasets. `in_memory_budget` limits it if its files are in memory.

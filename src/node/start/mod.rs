@@ -56,7 +56,7 @@ pub const REPLICAS: usize = 3;
 /// | node's name | none | the host name |
 /// | weight and zone | given at each start | remembered |
 /// | default memory limit | leaves room for the program | takes more of a container |
-/// | [`join`](Self::join) takes | tickets and addresses | codes too |
+/// | a code, if the directory has its swarm | is ignored | must be valid |
 /// | `join` of another machine with the weight 0 | stays on loopback | listens on the network |
 /// | `join` of another machine without a secret or [`open`](Self::open) | stays on loopback, and warns | refuses to start |
 /// | `join` of this machine | keeps the last reach | listens on loopback |
@@ -240,6 +240,11 @@ impl NodeBuilder {
 
     /// Joins through these addresses (`192.168.1.7:7400`, multiaddresses) or tickets (`rt1...`), and creates no
     /// swarm, except with [`expect`](Self::expect). A name stands for all its addresses.
+    ///
+    /// A code from `roundtable invite` or [`Client::invite`](roundtable_client::Client::invite) works too. [`start`](Self::start)
+    /// exchanges it for a [ticket](Node::received_ticket), which takes up to 30 s for `4-violin-harbor`, and 9 s for
+    /// `4-violin-harbor@192.168.1.7:7400`. A node whose directory has a swarm ignores the code, so it can keep its options.
+    /// If the start fails after the exchange, the next one needs a new code.
     ///
     /// Without `expect`, the node waits for the swarm there, whatever else it discovers. With a ticket, that must be the
     /// ticket's swarm, a swarm into which that has dissolved, or a restored copy of it. With only addresses and a secret,

@@ -1,7 +1,8 @@
 //! Starts a node, in three steps: it reads the data directory (`directory`), decides what the options leave open (`plan`),
 //! and opens the ports (`launch`). Before that, it checks that the node doesn't run already (`copies`).
 //!
-//! A start never changes the user's options. Where the directory fills one in, a method of [`Start`] combines the two.
+//! A start changes the user's options only to replace a code by its ticket. Where the directory fills an option in, a
+//! method of [`Start`] combines the two.
 
 use super::NodeBuilder;
 use super::directory::History;
@@ -9,7 +10,9 @@ use crate::Node;
 use crate::machine::Shares;
 use roundtable_client::StartError;
 use roundtable_client::connection::{DEFAULT_SWARM, addresses_in, split};
+use roundtable_client::invite::{Code, GivenCode};
 use roundtable_core::access::Rights;
+use roundtable_core::hidden::Hidden;
 use roundtable_core::os::Machine;
 use roundtable_net::Ticket;
 use roundtable_storage::StoreConfig;
@@ -18,6 +21,9 @@ use roundtable_storage::StoreConfig;
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) options: NodeBuilder,
+    /// The code from the option `join`, until it is used.
+    code: Option<GivenCode>,
+    pub(super) received_ticket: Option<Hidden<String>>,
     /// The tickets among the option `join`.
     pub(super) tickets: Vec<Ticket>,
     /// All addresses of the option `join`, including those in its tickets.
@@ -38,19 +44,45 @@ pub(super) struct Resources {
 
 impl Start {
     /// Checks the options, and parses the option `join`.
-    pub(super) fn new(options: NodeBuilder) -> Result<Self, StartError> {
+    pub(super) fn new(mut options: NodeBuilder) -> Result<Self, StartError> {
         options.check()?;
-        let (tickets, mut join_addresses) = split(&options.join)?;
-        check_tickets(&tickets, &options.swarm)?;
-        // A code may be the name of a host too, so it is no error. The warning doesn't repeat it: a code is a secret.
-        if join_addresses.iter().any(|address| roundtable_client::invite::Code::looks_like(address)) {
+        let code = GivenCode::take(&mut options.join, Code::is_certain)?;
+        // This may be the name of a host, so it is no error. The warning doesn't repeat it: a code is a secret.
+        if options.join.iter().any(|address| Code::looks_like(&address.0)) {
             tracing::warn!(
-                "`NodeBuilder::join` got what looks like an invitation code, and takes it for the name of a host. A \
-                 program needs a ticket (rt1...) to join: `roundtable ticket` prints one."
+                "`NodeBuilder::join` got what looks like a mistyped invitation code, and takes it for the name of a host. \
+                 If it is a code, read it again where `roundtable invite` shows it."
             );
         }
-        join_addresses.extend(addresses_in(&tickets));
-        Ok(Self { options, tickets, join_addresses, history: History::default(), shares_secret: false })
+        let mut start = Self {
+            options,
+            code,
+            received_ticket: None,
+            tickets: Vec::new(),
+            join_addresses: Vec::new(),
+            history: History::default(),
+            shares_secret: false,
+        };
+        start.parse_join()?;
+        Ok(start)
+    }
+
+    fn parse_join(&mut self) -> Result<(), StartError> {
+        (self.tickets, self.join_addresses) = split(&self.options.join)?;
+        check_tickets(&self.tickets, &self.options.swarm)?;
+        self.join_addresses.extend(addresses_in(&self.tickets));
+        Ok(())
+    }
+
+    /// Joins with the ticket for the code, if there is one. A member needs neither, and may have used the code already.
+    pub(super) async fn redeem_code(&mut self) -> Result<(), StartError> {
+        let Some(code) = self.code.take().filter(|_| self.history.membership.is_none()) else {
+            return Ok(());
+        };
+        let ticket = code.ticket().await?;
+        self.options.join.insert(0, ticket.clone());
+        self.received_ticket = Some(ticket);
+        self.parse_join()
     }
 
     pub(super) async fn run(mut self) -> Result<Node, StartError> {

@@ -42,6 +42,24 @@ use thread::NodeThread;
 /// # }
 /// ```
 ///
+/// After a crash, the next leader of an election waits for the lease, so give it a short one in a test:
+///
+/// ```
+/// # use roundtable_node as roundtable;
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let mut swarm = roundtable::TestSwarm::start(3).await?;
+/// let lease = std::time::Duration::from_secs(1);
+/// let [first, second] = [0, 1].map(|node| swarm.node(node).client().election("scheduler").lease(lease));
+/// let leadership = first.campaign("first").await?;
+///
+/// swarm.crash(0);
+/// let successor = second.campaign("second").await?;
+/// assert!(successor.token() > leadership.token() && !leadership.is_held());
+/// # Ok(())
+/// # }
+/// ```
+///
 /// The nodes keep real time. While a test has paused Tokio's time, the timeouts of its own calls end at once, so those may
 /// fail: call `tokio::time::resume` first.
 ///

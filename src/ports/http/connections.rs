@@ -7,12 +7,12 @@
 //! **Method.** A *lasting* request, such as a watch or the wait for a lock, doesn't count for its address. All lasting
 //! requests together get half of the connections. They need the token, so strangers can't make them.
 //!
-//! At its share, an address loses its longest idle connection, or the new one is refused with an answer. Either takes a
-//! moment to end, so each address may have an eighth of the connections beyond its share. If it has those too, its oldest
-//! refused connection ends at once.
+//! At its share, an address loses its longest idle connection, or else the download that has paused longest. If it has
+//! neither, the new connection is refused with an answer. Each of these takes a moment to end, so each address may have
+//! an eighth of the connections beyond its share. If it has those too, its oldest refused connection ends at once.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use hyper::StatusCode;
@@ -40,7 +40,11 @@ pub(super) struct Connection {
     pub(super) is_refused: bool,
     /// Cancelled when it must make room. An answer that is under way is still completed.
     pub(super) displaced: CancellationToken,
+    /// Cancelled when it must end at once.
+    pub(super) cut: CancellationToken,
     pub(super) client_end: ClientEnd,
+    /// Whether a request was answered before its body had ended. That answer is the last one.
+    pub(super) has_unread_body: AtomicBool,
     /// When its last answer ended. `None`: it has had none, or a request is under way.
     idle_since: Mutex<Option<Instant>>,
     /// Its lasting requests.
@@ -68,10 +72,13 @@ impl Connections {
     /// Counts a new connection, and makes room for it if it can.
     pub(super) fn admit(&mut self, from: IpAddr) -> Arc<Connection> {
         self.open.retain(|(_, connection)| connection.strong_count() > 0);
+        let cut = CancellationToken::new();
         let connection = Arc::new(Connection {
             is_refused: !self.make_room(from),
-            displaced: CancellationToken::new(),
+            displaced: cut.child_token(),
+            cut,
             client_end: ClientEnd::default(),
+            has_unread_body: AtomicBool::new(false),
             idle_since: Mutex::default(),
             own: AtomicUsize::new(0),
             lasting: Arc::clone(&self.lasting),
@@ -96,7 +103,20 @@ impl Connections {
         }
         let idle = served.iter().filter_map(|other| Some(((*lock(&other.idle_since))?, other)));
         idle.min_by_key(|(since, _)| *since).inspect(|(_, longest)| longest.displaced.cancel()).is_some()
+            || cut_longest_pause(served)
     }
+
+    /// Ends the download whose client has paused longest, if there is one with a long pause.
+    pub(super) fn cut_longest_pause(&self) {
+        cut_longest_pause(self.open.iter().filter_map(|(_, connection)| connection.upgrade()));
+    }
+}
+
+/// Returns whether one of the connections had a long pause.
+fn cut_longest_pause(connections: impl IntoIterator<Item = Arc<Connection>>) -> bool {
+    let open = connections.into_iter().filter(|connection| !connection.cut.is_cancelled());
+    let paused = open.filter_map(|connection| Some((connection.client_end.long_pause()?, connection)));
+    paused.min_by_key(|(since, _)| *since).inspect(|(_, longest)| longest.cut.cancel()).is_some()
 }
 
 impl Connection {
@@ -159,6 +179,20 @@ mod tests {
         let next = connections.admit(OURS);
         assert_eq!((next.is_refused, displaced(&ours)), (false, [false, false, false, true]));
         assert_eq!(displaced(&[theirs, watch]), [false; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_long_pause_makes_room_and_the_longest_first() {
+        let mut connections = Connections::new(16);
+        let ours = [(); 4].map(|()| connections.admit(OURS));
+        for paused in [&ours[2], &ours[0]] {
+            paused.client_end.note_write(false);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+        }
+        assert!(connections.admit(OURS).is_refused);
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert!(!connections.admit(OURS).is_refused);
+        assert_eq!(ours.each_ref().map(|it| it.cut.is_cancelled()), [false, false, true, false]);
     }
 
     #[test]

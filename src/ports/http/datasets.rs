@@ -1,7 +1,5 @@
 //! Datasets: the data is the body, which is streamed.
 
-use std::sync::Arc;
-
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{
@@ -12,27 +10,28 @@ use serde_json::json;
 use super::HttpState;
 use super::conditions::Conditions;
 use super::entity_tag::EntityTag;
+use super::keys::prefix_to_delete;
 use super::range::Wanted;
 use super::request::Parameters;
 use super::response::{Answer, Body, BodyJson, Problem, json_answer, whole, with_entity_tag};
 use super::upload::Upload;
+use roundtable_client::datasets::SMALL_BLOCK_BYTES;
 use roundtable_client::report::json::{dataset_json, with_bytes};
+use roundtable_client::report::plural::counted;
 use roundtable_client::{Client, Dataset, DatasetError, DatasetWriter};
-use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES, MAX_BLOCKS};
+use roundtable_core::dataset::{Format, MAX_DATASET_BYTES};
 use roundtable_state_machine::{Replaces, SealedDataset};
 use roundtable_wire::BlockRefusal;
 
-/// The most datasets that are read at once, and the most that are written, each with up to 6 MiB. Further ones wait.
-pub(super) const MAX_TRANSFERS: usize = 32;
-/// No dataset is longer.
-const MAX_BYTES: u64 = MAX_BLOCKS as u64 * MAX_BLOCK_BYTES as u64;
+/// The most large datasets that are written at once, each with up to 6 MiB. Further ones wait.
+pub(super) const MAX_UPLOADS: usize = 32;
 const BYTES: &str = "application/octet-stream";
 
-/// All datasets, by name.
-pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
+/// All datasets with a prefix, by name.
+pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<Answer, Problem> {
+    let prefix = parameters.bytes("prefix").unwrap_or_default();
     parameters.finish()?;
-    let mut all: Vec<_> = client.datasets().try_collect().await?;
-    all.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let all = client.internal().datasets_with(&prefix).await?;
     let datasets =
         all.iter().map(|(name, it)| with_bytes(&dataset_json(it.version, &it.summary), "name", name));
     Ok(json_answer(StatusCode::OK, &json!({"datasets": datasets.collect::<Vec<_>>()})))
@@ -48,7 +47,6 @@ pub(super) async fn get(
 ) -> Result<Answer, Problem> {
     parameters.finish()?;
     let conditions = Conditions::of(headers)?;
-    let turn = if has_body { Arc::clone(&site.downloads).acquire_owned().await.ok() } else { None };
     let reader = dataset.read().await?;
     let length = reader.summary().bytes;
     let tag = EntityTag::of_dataset(reader.version(), reader.summary().id);
@@ -80,10 +78,9 @@ pub(super) async fn get(
     };
     answer.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     answer.headers_mut().insert(CONTENT_LENGTH, (range.end - range.start).into());
-    let mut blocks = reader.within(&range).blocks().boxed();
+    let mut blocks = site.downloads.blocks(reader.within(&range));
     let first = if has_body { blocks.try_next().await? } else { None };
-    let rest = blocks.filter_map(move |block| {
-        let _held = &turn;
+    let rest = blocks.filter_map(|block| {
         std::future::ready(block.inspect_err(|error| tracing::warn!(%error, "a download broke off")).ok())
     });
     *answer.body_mut() = Body::Stream(stream::iter(first).chain(rest).boxed());
@@ -107,18 +104,13 @@ pub(super) async fn put(
     let format: Option<Format> = parameters.parsed("as", str::parse)?;
     parameters.finish()?;
     let conditions = Conditions::of(headers)?;
-    if body.announced().is_some_and(|length| length > MAX_BYTES) {
+    if body.announced().is_some_and(|length| length > MAX_DATASET_BYTES) {
         return Err(DatasetError::TooLong.into());
     }
-    let has_waited = site.dataset_uploads.available_permits() == 0;
-    let _turn = site.dataset_uploads.acquire().await;
-    let mut unfinished = match begin(dataset, &conditions, format).await {
-        Ok(writer) => Unfinished(Some(writer)),
-        Err(refusal) => {
-            body.discard(headers).await;
-            return Err(refusal);
-        }
-    };
+    let is_large = body.announced().is_none_or(|length| length > SMALL_BLOCK_BYTES as u64);
+    let has_waited = is_large && site.dataset_uploads.available_permits() == 0;
+    let _turn = if is_large { site.dataset_uploads.acquire().await.ok() } else { None };
+    let mut unfinished = Unfinished(Some(begin(dataset, &conditions, format).await?));
     while let Some(bytes) = body.next_piece().await? {
         unfinished.writer().write(&bytes).await?;
     }
@@ -209,6 +201,23 @@ pub(super) async fn delete(
             return Ok(BodyJson::Deleted { existed: true }.answer());
         }
     }
+}
+
+/// Deletes all datasets with a prefix.
+pub(super) async fn delete_prefix(
+    site: &HttpState,
+    client: &Client,
+    headers: &HeaderMap,
+    parameters: Parameters,
+    body: &Upload<'_>,
+) -> Result<Answer, Problem> {
+    let prefix = prefix_to_delete("dataset", headers, parameters, body)?;
+    let _turn = site.deletions.acquire().await;
+    let count = client.internal().remove_datasets(&prefix, |_| ()).await.map_err(|error| {
+        let why = format!("stopped after {}: {}", counted(error.done, "dataset"), error.cause);
+        Problem::stopped(error, why)
+    })?;
+    Ok(BodyJson::DeletedPrefix { deleted: count > 0, count }.answer())
 }
 
 impl From<DatasetError> for Problem {

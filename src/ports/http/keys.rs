@@ -4,16 +4,15 @@ use hyper::StatusCode;
 use hyper::header::{ACCEPT, HeaderMap};
 use serde_json::json;
 
-use super::HttpState;
 use super::conditions::Conditions;
 use super::locks::grant;
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer, raw, whole, with_entity_tag};
 use super::upload::Upload;
+use super::{HttpState, moment};
 use roundtable_client::internal::LockGrant;
-use roundtable_client::layout::Layout;
 use roundtable_client::location::KeyLocation;
-use roundtable_client::report::json::{merged, readable, version_json, with_bytes};
+use roundtable_client::report::json::{merged, readable, value_json, version_json};
 use roundtable_client::{Client, Error};
 use roundtable_core::id::FencingToken;
 use roundtable_state_machine::MAX_VALUE_BYTES;
@@ -24,6 +23,7 @@ const TTL: &str = "roundtable-ttl-ms";
 
 /// The value of a key.
 pub(super) async fn get(
+    site: &HttpState,
     client: &Client,
     key: Vec<u8>,
     headers: &HeaderMap,
@@ -33,9 +33,8 @@ pub(super) async fn get(
     parameters.finish()?;
     let conditions = Conditions::of(headers)?;
     let client = if stale { client.stale() } else { client.clone() };
-    let Some(entry) = client.internal().get_any(&key).await? else {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
-    };
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, "there is no such key");
+    let entry = client.internal().get_any(&key).await?.ok_or_else(not_found)?;
     let version = entry.version;
     let ttl_ms = entry.ttl_ms;
     if !conditions.if_match(Some(version.into())) {
@@ -49,6 +48,9 @@ pub(super) async fn get(
             whole(StatusCode::OK, "application/json", entry.value)
         }
         Kind::String => raw(entry.value),
+        _ if entry.length.is_some() => {
+            Box::pin(moment::collection(site, &client, key, entry)).await?.ok_or_else(not_found)?
+        }
         _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
     };
     let mut answer = with_entity_tag(answer, version);
@@ -166,22 +168,35 @@ pub(super) async fn delete_prefix(
     site: &HttpState,
     client: &Client,
     headers: &HeaderMap,
-    mut parameters: Parameters,
+    parameters: Parameters,
     body: &Upload<'_>,
 ) -> Result<Answer, Problem> {
+    let prefix = prefix_to_delete("key", headers, parameters, body)?;
+    let _turn = site.deletions.acquire().await;
+    let count = client.delete_prefix(prefix).await?;
+    Ok(BodyJson::DeletedPrefix { deleted: count > 0, count }.answer())
+}
+
+/// The prefix of a request that deletes many keys or datasets. `noun` says which.
+pub(super) fn prefix_to_delete(
+    noun: &str,
+    headers: &HeaderMap,
+    mut parameters: Parameters,
+    body: &Upload<'_>,
+) -> Result<Vec<u8>, Problem> {
     if !body.is_empty() {
         return Err(Problem::bad_request("this request has no body: write the prefix behind `?prefix=`"));
     }
     let Some(prefix) = parameters.bytes("prefix").filter(|prefix| !prefix.is_empty()) else {
-        return Err(Problem::bad_request("give a `prefix`: an empty one would delete all keys"));
+        return Err(Problem::bad_request(format!("give a `prefix`: an empty one would delete all {noun}s")));
     };
     parameters.finish()?;
     if Conditions::of(headers)? != Conditions::default() {
-        return Err(Problem::bad_request("`If-Match` and `If-None-Match` apply to one key, not to a prefix"));
+        return Err(Problem::bad_request(format!(
+            "`If-Match` and `If-None-Match` apply to one {noun}, not to a prefix"
+        )));
     }
-    let _turn = site.deletions.acquire().await;
-    let count = client.delete_prefix(prefix).await?;
-    Ok(BodyJson::DeletedPrefix { deleted: count > 0, count }.answer())
+    Ok(prefix)
 }
 
 /// Where a key is on the ring, which members hold it, and its value.
@@ -194,11 +209,14 @@ pub(super) async fn location(
         &key.or_else(|| parameters.bytes("key")).ok_or_else(|| Problem::bad_request("give a `key`"))?[..];
     parameters.finish()?;
     let view = client.view().await?;
-    let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)
+    let location = KeyLocation::look(client, key, &view)
+        .await
         .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
     // Where a key is can be said without its partition's quorum.
     let read = match client.internal().get_any(key).await {
-        Ok(Some(entry)) => with_bytes(&version_json(Some(entry.version)), "value", &readable(&entry)),
+        Ok(Some(entry)) => {
+            merged(json!({"version": entry.version.0, "ttl_ms": entry.ttl_ms}), value_json(&entry))
+        }
         Ok(None) => version_json(None),
         Err(error) => json!(BodyJson::ReadFailed { error: error.to_string() }),
     };

@@ -37,7 +37,7 @@ pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answ
 }
 
 /// The first locks that are held.
-pub(super) async fn first(client: &Client, limit: usize) -> Result<Vec<Value>, Error> {
+async fn first(client: &Client, limit: usize) -> Result<Vec<Value>, Error> {
     client.locks().take(limit).map_ok(|(name, lock)| lock_json(&name, &lock)).try_collect().await
 }
 

@@ -9,9 +9,10 @@ use roundtable_client::health::verdict::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::{CacheStats, Owner, PoolMember};
 use roundtable_net::ClientPort;
+use roundtable_state_machine::MAX_DATASETS;
 use roundtable_wire::{
     DatasetTally, LATENCY_BOUNDS_US, Labels, Latency, LeaderPenalty, MemberView, NodeLoad, NodeMetrics,
-    PartitionStatus, PeerView, RequestMetrics, RequestOutcome,
+    NodeReport, PartitionStatus, PeerView, RequestMetrics, RequestOutcome,
 };
 
 /// The type of the body.
@@ -120,6 +121,19 @@ pub(super) fn of_datasets(tally: DatasetTally) -> String {
     page.gauge("roundtable_datasets_unreadable", help, tally.unreadable);
     let help = "Other datasets of the swarm with a block that has too few copies.";
     page.gauge("roundtable_datasets_lacking_copies", help, tally.lacking_copies);
+    page.0
+}
+
+/// The metrics of the node's room for datasets.
+pub(super) fn of_space(report: &NodeReport) -> String {
+    let mut page = MetricsText::default();
+    let space = report.block_space.unwrap_or_default();
+    page.gauge("roundtable_dataset_used_bytes", "Size of the node's blocks of datasets.", space.used);
+    page.gauge("roundtable_dataset_limit_bytes", "The limit for that size.", space.limit);
+    let help = "What the node can still store, within that limit and on its disk.";
+    page.gauge("roundtable_dataset_free_bytes", help, space.free);
+    let help = format!("Datasets in the node's fullest partition, which takes at most {MAX_DATASETS}.");
+    page.gauge("roundtable_partition_datasets_max", &help, report.most_datasets.unwrap_or(0));
     page.0
 }
 
@@ -423,6 +437,7 @@ mod tests {
                 + &of_certificate(1)
                 + &of_differences(0)
                 + &of_load(&NodeLoad::default())
+                + &of_space(&NodeReport::default())
                 + &of_a_far_peer()),
         );
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
@@ -433,7 +448,7 @@ mod tests {
     fn the_examples_name_metrics_that_exist() {
         let text = text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_differences(0);
         let text = text + &of_load(&NodeLoad::default()) + &of_outage(0) + &of_problems(&[]);
-        let text = text + &of_datasets(DatasetTally::default());
+        let text = text + &of_datasets(DatasetTally::default()) + &of_space(&NodeReport::default());
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))

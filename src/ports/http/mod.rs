@@ -24,9 +24,11 @@
 
 mod access;
 mod browser_code;
+mod closing;
 mod conditions;
 mod connections;
 mod datasets;
+mod downloads;
 mod entity_tag;
 mod health;
 mod keys;
@@ -50,10 +52,11 @@ mod watch;
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -68,11 +71,13 @@ pub use access::{Access, Token};
 use crate::tls::{self, Certificate};
 use browser_code::{BrowserCode, Ends};
 use connections::{Connection, Connections};
+use downloads::Downloads;
 use live::Feed;
 use response::Body;
 use roundtable_client::Client;
 use roundtable_client::internal::{ChangeFeeds, ListBudget};
 use roundtable_core::hidden::Hidden;
+use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
 use roundtable_net::future::boxed;
 use roundtable_net::tcp;
@@ -147,6 +152,8 @@ impl Listener {
         let stop = CancellationToken::new();
         let link = link(if certificate.is_some() { "https" } else { "http" }, address, &access.token);
         let code = Arc::<BrowserCode>::default();
+        let most = LinkBudget::of_this_process().http;
+        let shares = Arc::new(Mutex::new(Connections::new(most)));
         let site = HttpState {
             client: client.clone(),
             access,
@@ -159,8 +166,8 @@ impl Listener {
             moments: Arc::new(Semaphore::new(moment::BUDGET_BYTES)),
             uploads: UploadBudget::default(),
             deletions: Semaphore::new(MAX_PREFIX_DELETIONS),
-            downloads: Arc::new(Semaphore::new(datasets::MAX_TRANSFERS)),
-            dataset_uploads: Semaphore::new(datasets::MAX_TRANSFERS),
+            downloads: Downloads::new(Arc::clone(&shares)),
+            dataset_uploads: Semaphore::new(datasets::MAX_UPLOADS),
             opened: opened.clone(),
             stop: stop.clone(),
         };
@@ -169,7 +176,7 @@ impl Listener {
         tasks.spawn(boxed(async move {
             feed.await;
         }));
-        tasks.spawn(boxed(accept(socket, Arc::new(site))));
+        tasks.spawn(boxed(accept(socket, Arc::new(site), shares, most)));
         Server { address, link, code, opened, stop, tasks }
     }
 }
@@ -257,35 +264,39 @@ struct HttpState {
     uploads: UploadBudget,
     /// A permit for each prefix that is being deleted.
     deletions: Semaphore,
-    /// A permit for each dataset that is being read, and for each that is being written.
-    downloads: Arc<Semaphore>,
+    downloads: Downloads,
+    /// A permit for each large dataset that is being written.
     dataset_uploads: Semaphore,
     /// Cancelled when the server begins to answer all requests.
     opened: CancellationToken,
     stop: CancellationToken,
 }
 
-async fn accept(socket: TcpListener, site: Arc<HttpState>) {
+/// Serves at most `most` connections. Further ones wait.
+async fn accept(socket: TcpListener, site: Arc<HttpState>, shares: Arc<Mutex<Connections>>, most: usize) {
     let mut connections = JoinSet::new();
     // Ends with this function.
     let _renewal: JoinSet<()> = site.certificate.clone().map(Certificate::follow).into_iter().collect();
-    // Further ones wait.
-    let most = LinkBudget::of_this_process().http;
-    let mut shares = Connections::new(most);
     loop {
         let accepted = tokio::select! {
             () = site.stop.cancelled() => break,
             Some(_) = connections.join_next() => continue,
             accepted = socket.accept(), if connections.len() < most => accepted,
+            () = tokio::time::sleep(ACCEPT_PAUSE), if connections.len() >= most => {
+                lock(&shares).cut_longest_pause();
+                continue;
+            }
         };
         match accepted {
             Ok((stream, peer)) => {
-                let counted = shares.admit(peer.ip());
+                let counted = lock(&shares).admit(peer.ip());
                 // Connections that wait in the queue of a full port are not seen here, so they count as one refusal.
                 if counted.is_refused || connections.len() + 1 == most {
                     ClientPort::Http.note_refusal();
                 }
-                connections.spawn(boxed(serve(stream, peer, Arc::clone(&site), counted)));
+                let cut = counted.cut.clone();
+                let serving = boxed(serve(stream, peer, Arc::clone(&site), counted));
+                connections.spawn(boxed(cut.run_until_cancelled_owned(serving).map(drop)));
                 // A connection that has to make room ends before many more arrive.
                 tokio::task::yield_now().await;
             }
@@ -312,11 +323,12 @@ async fn serve(stream: TcpStream, peer: SocketAddr, site: Arc<HttpState>, counte
         () = stop.cancelled() => return,
         () = displaced.cancelled() => return,
     };
-    let Ok(stream) = stream else { return };
+    let Ok(mut stream) = stream else { return };
     if counted.is_refused {
         stop.run_until_cancelled(refusal::refuse(stream, &displaced)).await;
         return;
     }
+    let state = Arc::clone(&counted);
     let answer = service_fn(move |request| {
         let site = Arc::clone(&site);
         let counted = Arc::clone(&counted);
@@ -337,21 +349,25 @@ async fn serve(stream: TcpStream, peer: SocketAddr, site: Arc<HttpState>, counte
             Ok::<_, Infallible>(answer)
         }
     });
-    let connection = http1::Builder::new()
+    let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_headers(MAX_HEADERS)
         .max_buf_size(MAX_HEADER_BYTES)
-        .serve_connection(TokioIo::new(stream), answer);
-    let mut connection = std::pin::pin!(connection);
+        .serve_connection(TokioIo::new(&mut stream), answer);
     tokio::select! {
         // A request that has arrived is answered.
         biased;
         // A connection that breaks is the client's business.
-        _ = &mut connection => return,
-        () = stop.cancelled() => {}
-        () = displaced.cancelled() => {}
+        _ = &mut connection => {}
+        _ = displaced.run_until_cancelled(stop.cancelled()) => {
+            std::pin::Pin::new(&mut connection).graceful_shutdown();
+            drop(connection.await);
+            return;
+        }
     }
-    connection.as_mut().graceful_shutdown();
-    drop(connection.await);
+    drop(connection);
+    if state.has_unread_body.load(Ordering::Relaxed) {
+        displaced.run_until_cancelled(stop.run_until_cancelled(closing::drain(stream))).await;
+    }
 }

@@ -1,4 +1,6 @@
 //! A page of keys as JSON. It is made as fast as its client reads, so a slow one holds little memory.
+//!
+//! **Guarantee.** A first page without `next` is of one moment (`moment`). Longer listings hold no writer back.
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use futures::stream::{self, BoxStream};
@@ -7,6 +9,7 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::json;
 
+use super::moment::NoMoment;
 use super::request::Parameters;
 use super::response::{Answer, Body, JSON, Problem, whole};
 use super::{HttpState, moment};
@@ -42,16 +45,31 @@ pub(super) async fn list(
     if is_atomic && !after.is_empty() {
         return Err(Problem::bad_request("an atomic listing has no pages: leave out `page` and `after`"));
     } else if is_atomic {
-        return moment::list(site, client, &prefix, left).await;
+        return Ok(moment::list(site, client, &prefix, left).await?);
     }
-    // One more shows whether a page follows.
-    let options =
-        ListOptions { after, limit: Some(left + 1), budget: site.lists.clone(), ..ListOptions::default() };
-    let mut page =
-        KeyPage { entries: Some(client.internal().list_keys(&prefix, options)), left, bytes: 0, last: None };
+    let is_first = after.is_empty();
+    let keys = |after, names_only| {
+        // One more shows whether a page follows.
+        let limit = Some(left + 1);
+        let options =
+            ListOptions { after, limit, names_only, budget: site.lists.clone(), ..ListOptions::default() };
+        client.internal().list_keys(&prefix, options)
+    };
+    if is_first
+        && keys(Vec::new(), true).take(left + 1).try_fold(0, async |count, _| Ok(count + 1)).await? <= left
+    {
+        match moment::list(site, client, &prefix, left).await {
+            Err(NoMoment::TooLarge(_) | NoMoment::Busy) => {}
+            answer => return Ok(answer?),
+        }
+    }
+    let mut page = KeyPage { entries: Some(keys(after, false)), is_first, left, bytes: 0, last: None };
     let mut first = br#"{"entries":["#.to_vec();
     page.add_piece(&mut first).await?;
-    if page.entries.is_none() {
+    if is_first && page.bytes == 0 {
+        // The keys have gone meanwhile, so this page has nothing to continue from.
+        return Ok(moment::list(site, client, &prefix, left).await?);
+    } else if page.entries.is_none() {
         return Ok(whole(StatusCode::OK, JSON, first));
     }
     let rest = stream::unfold(page, async |mut page| {
@@ -74,6 +92,8 @@ type AnyEntries = BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>>;
 struct KeyPage {
     /// `None`: it has ended.
     entries: Option<AnyEntries>,
+    /// A first page always has a `next`, because it would otherwise pass for a listing of one moment.
+    is_first: bool,
     /// Keys that it may still get.
     left: usize,
     /// Bytes of its keys and values so far.
@@ -102,7 +122,7 @@ impl KeyPage {
 
     fn end(&mut self, text: &mut Vec<u8>, has_more: bool) {
         // The cursor is hexadecimal, so that it needs no escaping in a URL.
-        let next = self.last.take().filter(|_| has_more).map(|last| HEXLOWER.encode(&last));
+        let next = self.last.take().filter(|_| has_more || self.is_first).map(|last| HEXLOWER.encode(&last));
         text.extend_from_slice(format!("],\"next\":{}}}\n", json!(next)).as_bytes());
         self.entries = None;
     }

@@ -234,6 +234,13 @@ impl From<Error> for Problem {
 impl From<BulkError> for Problem {
     fn from(error: BulkError) -> Self {
         let why = error.to_string();
+        Self::stopped(error, why)
+    }
+}
+
+impl Problem {
+    /// The failure of a request that changes many things.
+    pub(super) fn stopped(error: BulkError, why: String) -> Self {
         let count = error.done;
         let problem = Self::from(error.cause);
         Self {

@@ -1,10 +1,12 @@
 //! Which request does what. `openapi.json` describes the same, and a test compares them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::StreamExt;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, HeaderValue};
+use hyper::header::{ALLOW, CONNECTION, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 use serde_json::json;
 
@@ -25,7 +27,7 @@ use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
 use roundtable_core::time::Clock;
 use roundtable_net::Rpc;
-use roundtable_wire::{GetLoad, GetVerification, ListPeers, Metrics, SwarmState};
+use roundtable_wire::{GetLoad, GetReport, GetVerification, ListPeers, Metrics, SwarmState};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -105,7 +107,7 @@ impl Resource {
     pub(super) fn methods(&self) -> &'static [Method] {
         match self {
             Self::Key(_) | Self::Dataset(_) => &[Method::GET, Method::PUT, Method::DELETE],
-            Self::Keys => &[Method::GET, Method::DELETE],
+            Self::Keys | Self::Datasets => &[Method::GET, Method::DELETE],
             Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
             Self::Token | Self::Transaction | Self::Shard { .. } => &[Method::POST],
@@ -126,7 +128,15 @@ pub(super) async fn answer(
     ends: Ends,
     request: Request<Incoming>,
 ) -> Answer {
-    guarded(site, connection, ends, request).await.unwrap_or_else(Problem::answer)
+    connection.client_end.set_download(false);
+    let (head, body) = request.into_parts();
+    let mut body = Upload::new(body, &site.uploads, &connection.client_end);
+    let mut answer = guarded(site, connection, ends, &head, &mut body).await.unwrap_or_else(Problem::answer);
+    if !body.is_read() {
+        connection.has_unread_body.store(true, Ordering::Relaxed);
+        answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    answer
 }
 
 /// Authenticates a request and answers it. A request made with a ticket is cut off when the ticket is revoked.
@@ -134,9 +144,10 @@ async fn guarded(
     site: &HttpState,
     connection: &Arc<Connection>,
     ends: Ends,
-    request: Request<Incoming>,
+    head: &Parts,
+    body: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
-    let resource = Resource::at(request.uri().path())?;
+    let resource = Resource::at(head.uri.path())?;
     // Before the rights are checked: a restore may bring the ticket.
     match resource {
         _ if site.opened.is_cancelled() => {}
@@ -144,18 +155,18 @@ async fn guarded(
         Some(Resource::Ready) => return Ok(health::starting()),
         _ => site.opened.cancelled().await,
     }
-    let bearer = match site.access.check(request.headers(), site.certificate.as_ref()) {
+    let bearer = match site.access.check(&head.headers, site.certificate.as_ref()) {
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
         Ok(()) => None,
         // Never a ticket: the token has all rights.
         Err(Denied::Token) if resource == Some(Resource::Token) => {
             let is_redeemed = |code: &&[u8]| site.code.redeem(code, ends, Clock.now());
-            given_token(request.headers()).filter(is_redeemed).ok_or(Denied::Code)?;
+            given_token(&head.headers).filter(is_redeemed).ok_or(Denied::Code)?;
             None
         }
         Err(Denied::Token) => {
             let ticket =
-                given_token(request.headers()).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
+                given_token(&head.headers).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
             Some(
                 site.client
                     .internal()
@@ -170,7 +181,7 @@ async fn guarded(
     let answer = tokio::select! {
         biased;
         () = Bearer::revoked(bearer.clone()) => return Err(Error::Unknown.into()),
-        answer = routed(site, connection, resource, bearer.as_ref(), request) => answer?,
+        answer = routed(site, connection, resource, bearer.as_ref(), head, body) => answer?,
     };
     Ok(answer.map(|body| match body {
         Body::Stream(stream) => Body::Stream(stream.take_until(Bearer::revoked(bearer)).boxed()),
@@ -183,10 +194,9 @@ async fn routed(
     connection: &Arc<Connection>,
     resource: Option<Resource>,
     bearer: Option<&Bearer>,
-    request: Request<Incoming>,
+    head: &Parts,
+    body: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
-    let (head, body) = request.into_parts();
-    let body = &mut Upload::new(body, &site.uploads, &connection.client_end);
     let Some(resource) = resource else {
         let why =
             format!("there is nothing at {}; /v1/openapi.json describes what there is", head.uri.path());
@@ -194,7 +204,7 @@ async fn routed(
     };
     // `hyper` sends no body in answer to `HEAD`.
     let is_head = head.method == Method::HEAD;
-    let method = if is_head { Method::GET } else { head.method };
+    let method = if is_head { Method::GET } else { head.method.clone() };
     if !resource.methods().contains(&method) {
         let known = resource.methods().iter().map(Method::as_str).collect::<Vec<_>>().join(", ");
         let why = format!("{} knows only {known}", head.uri.path());
@@ -202,11 +212,8 @@ async fn routed(
         answer.headers_mut().extend(HeaderValue::try_from(known).ok().map(|known| (ALLOW, known)));
         return Ok(answer);
     }
-    if method != Method::GET
-        && let Err(refusal) = check_plain(&head.headers, !body.is_empty())
-    {
-        body.discard(&head.headers).await;
-        return Err(refusal);
+    if method != Method::GET {
+        check_plain(&head.headers, !body.is_empty())?;
     }
     if matches!(resource, Resource::Lock(_)) && !body.is_empty() {
         // `curl -d lease=5m` would get a lock with another lease.
@@ -239,7 +246,7 @@ async fn routed(
         Resource::Keys if method == Method::GET => pages::list(site, client, parameters).await,
         Resource::Keys => keys::delete_prefix(site, client, &head.headers, parameters, body).await,
         Resource::Key(key) if method == Method::GET => {
-            keys::get(client, key, &head.headers, parameters).await
+            keys::get(site, client, key, &head.headers, parameters).await
         }
         Resource::Key(key) if method == Method::PUT => {
             keys::put(client, key, &head.headers, parameters, body).await
@@ -264,12 +271,18 @@ async fn routed(
         }
         Resource::Lock(name) if method == Method::PUT => locks::renew(client, name, parameters).await,
         Resource::Lock(name) => locks::release(client, name, parameters).await,
-        Resource::Datasets => datasets::list(client, parameters).await,
+        Resource::Datasets if method == Method::GET => datasets::list(client, parameters).await,
+        Resource::Datasets => {
+            Box::pin(datasets::delete_prefix(site, client, &head.headers, parameters, body)).await
+        }
         Resource::Dataset(name) => {
             let (dataset, headers) = (&client.dataset(name), &head.headers);
             // Boxed, so that requests for keys don't pay for the size of these futures.
             match method {
-                Method::GET => Box::pin(datasets::get(site, dataset, headers, parameters, !is_head)).await,
+                Method::GET => {
+                    connection.client_end.set_download(true);
+                    Box::pin(datasets::get(site, dataset, headers, parameters, !is_head)).await
+                }
                 Method::PUT => Box::pin(datasets::put(site, dataset, headers, parameters, body)).await,
                 _ => Box::pin(datasets::delete(dataset, headers, parameters)).await,
             }
@@ -311,6 +324,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let text = text
         + &metrics::of_differences(site.client.internal().ask(node, GetVerification).await?.differing.len());
     let text = text + &metrics::of_load(&*site.client.internal().ask(node, GetLoad).await?);
+    let text = text + &metrics::of_space(&site.client.internal().ask(node, GetReport).await?.0);
     let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text + &certificate.unwrap_or_default()))
 }

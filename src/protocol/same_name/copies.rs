@@ -49,6 +49,7 @@ impl Protocol {
                 _ => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
             }
         }
+        self.ask_for_versions();
     }
 
     /// Handles the response to [`Output::AskForOrigin`], from a node at `host`.

@@ -31,6 +31,7 @@ mod rivals;
 mod search;
 mod second_swarms;
 mod seeds;
+mod versions;
 
 use std::collections::BTreeSet;
 
@@ -49,6 +50,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_wire::SwarmConflict;
 use second_swarms::SecondSwarms;
+use versions::Versions;
 
 /// The most dissolved swarms that a node remembers, and the most second swarms that it remembers having reported.
 const MAX_SWARMS: usize = 64;
@@ -74,6 +76,7 @@ pub(super) struct SameName {
     /// swarm.
     relations: VecMap<SwarmId, Relation>,
     second_swarms: SecondSwarms,
+    versions: Versions,
     rivals: KnownConflicts,
     /// The twin, a second process with this node's id, to which this node has given way. While this is set, the node
     /// refuses writes and locks.
@@ -90,6 +93,7 @@ impl SameName {
             reported_apart: BTreeSet::new(),
             relations: VecMap::new(),
             second_swarms: SecondSwarms::default(),
+            versions: Versions::default(),
             rivals: KnownConflicts::default(),
             given_way_to: None,
         }
@@ -97,6 +101,7 @@ impl SameName {
 
     pub(super) fn link_up(&mut self, node: NodeId) {
         self.rivals.link_up(node);
+        self.versions.forget(node);
     }
 
     /// Notes that a peer has sent a hello, which may be from another swarm.

@@ -15,8 +15,8 @@
 //!
 //! **Version 0.2.0** ignores claims and sends none, so no swarm yields to it. It refuses writes after a report of an
 //! older swarm that is no smaller. That report also keeps the other members of its swarm from sending claims, so the two
-//! swarms don't both refuse. The exception is a copy and an original of equal size that both have nodes of both versions,
-//! if a newer node of the copy hears from no older node of the original.
+//! swarms don't both refuse. A tie with a copy is the one case in which the versions disagree on the winner, so an original
+//! ranks by age while it has a member of 0.2.0 (`versions`).
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -52,6 +52,8 @@ struct Heard {
     report: SwarmReport,
     /// The swarm of the sender. It is this node's own swarm if a member has passed the message on.
     sender: SwarmId,
+    /// Whether the reported swarm was known as a copy of this node's swarm.
+    is_of_copy: bool,
     at: Timestamp,
 }
 
@@ -70,12 +72,12 @@ pub(super) struct SecondSwarms {
 }
 
 impl SecondSwarms {
-    fn note(&mut self, report: SwarmReport, sender: SwarmId, now: Timestamp) {
+    fn note(&mut self, report: SwarmReport, sender: SwarmId, is_of_copy: bool, now: Timestamp) {
         self.heard.retain(|old| (old.report.from, old.report.swarm) != (report.from, report.swarm));
         if self.heard.len() >= MAX_HEARD {
             self.heard.remove(0);
         }
-        self.heard.push(Heard { report, sender, at: now });
+        self.heard.push(Heard { report, sender, is_of_copy, at: now });
     }
 
     /// The messages that still count, newest first.
@@ -148,12 +150,13 @@ impl Protocol {
         let sender = self.peers.get(&report.from).and_then(|hello| hello.as_ref()?.swarm());
         let (Some(ours), Some(sender)) = (self.joined_swarm(), sender) else { return };
         if report.swarm == ours {
-            self.same_name.second_swarms.note(report, sender, now);
+            self.same_name.second_swarms.note(report, sender, false, now);
         } else if let Some(Relation::Unknown(waiting)) = self.same_name.relations.get_mut(&report.swarm) {
             *waiting = Some(report);
         } else {
             let before = self.standing(report.swarm, now);
-            self.same_name.second_swarms.note(report, sender, now);
+            let is_of_copy = self.is_copy(report.swarm);
+            self.same_name.second_swarms.note(report, sender, is_of_copy, now);
             self.warn_of_swarm(report, ours, now);
             if self.standing(report.swarm, now) != before {
                 self.tell_second_swarms(now);
@@ -210,7 +213,13 @@ impl Protocol {
         let reports = self.same_name.second_swarms.recent(now).filter(|it| it.report.swarm != ours);
         let largest = reports.max_by_key(|it| it.report.size).map(|it| it.report.swarm);
         let swarm = if claim.sender == ours { largest } else { Some(claim.sender) };
-        swarm.filter(|swarm| !self.is_copy(*swarm)).map_or(ConflictKind::COPY, ConflictKind::Swarm)
+        swarm.filter(|swarm| !self.was_copy(*swarm, now)).map_or(ConflictKind::COPY, ConflictKind::Swarm)
+    }
+
+    /// Whether a swarm is a copy of this one. Its reports outlast its links, and so must this knowledge.
+    fn was_copy(&self, theirs: SwarmId, now: Timestamp) -> bool {
+        let mut heard = self.same_name.second_swarms.recent(now);
+        self.is_copy(theirs) || heard.any(|it| it.report.swarm == theirs && it.is_of_copy)
     }
 
     fn tell_linked_members(&mut self, ours: SwarmId, message: &Message) {
@@ -225,7 +234,7 @@ impl Protocol {
         let reports = self.same_name.second_swarms.recent(now).filter(|it| it.report.swarm == theirs);
         let other = Contender { swarm: theirs, size: reports.map(|it| it.report.size).max()? };
         let own = Contender { swarm: self.joined_swarm()?, size: self.size(now) };
-        Some(own.against(other, self.is_copy(theirs)))
+        Some(own.against(other, self.was_copy(theirs, now) && !self.same_name.versions.ranks_copies_by_age()))
     }
 
     pub(super) fn is_outranked_by(&self, theirs: SwarmId, now: Timestamp) -> bool {

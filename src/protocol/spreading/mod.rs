@@ -56,6 +56,11 @@ pub(crate) struct Deliveries {
 }
 
 impl Deliveries {
+    pub(crate) fn new_call_id(&mut self) -> u64 {
+        self.next_call_id += 1;
+        self.next_call_id
+    }
+
     fn schedule(&mut self, to: NodeId, topic: Topic, at: Timestamp) {
         self.due.entry((to, topic)).and_modify(|due| *due = at.min(*due)).or_insert(at);
     }
@@ -64,6 +69,9 @@ impl Deliveries {
 impl Protocol {
     /// The result of an [`Output::Call`]. `None`: there was no response.
     pub fn call_ended(&mut self, call_id: u64, response: Option<Response>, now: Timestamp) {
+        if let Some(Response::Node(NodeResponse::Status(status))) = &response {
+            return self.note_version(status);
+        }
         let Some(Call { to, topic, list }) = self.deliveries.calls.remove(&call_id) else { return };
         match response {
             Some(Response::Access(AccessResponse::Merged) | Response::Node(NodeResponse::AddLineage(()))) => {
@@ -157,8 +165,7 @@ impl Protocol {
         let Some((request, list)) = news.filter(|(request, _)| request.level() <= self.link_level(to)) else {
             return;
         };
-        let call_id = self.deliveries.next_call_id;
-        self.deliveries.next_call_id += 1;
+        let call_id = self.deliveries.new_call_id();
         self.deliveries.calls.insert(call_id, Call { to, topic, list });
         self.outputs.push_back(Output::Call {
             call_id,

@@ -394,12 +394,11 @@ impl JoinedMember {
             return;
         }
         self.peers.note_load(&messages, now);
-        let odd = self.driver.dropped();
         self.driver.receive(from, messages, now);
-        if self.driver.dropped() > odd
+        if let Some(reason) = self.driver.take_invalid()
             && let Some(suppressed) = self.warnings.next(from, "groups", now)
         {
-            tracing::warn!(peer = %from, suppressed, "replication messages refused: no correct replica sends them");
+            tracing::warn!(peer = %from, %reason, suppressed, "replication messages refused: no correct replica sends them");
         }
     }
 
@@ -556,6 +555,11 @@ impl JoinedMember {
                 .members
                 .all()
                 .all(|it| it.node == self.me || it.state == MemberState::Left || it.weight == 0)
+    }
+
+    /// The number of datasets in this node's replica that has the most.
+    pub(crate) fn most_datasets(&self) -> usize {
+        self.driver.most_datasets()
     }
 
     /// Replicas on this node, including damaged ones: the rest of one may be the last copy.

@@ -8,6 +8,9 @@
 //! hangs, or if it runs version 0.2.0. A deletion that would depend on such a replica is refused, and so is known to have
 //! no effect.
 //!
+//! A leader learns only from a heartbeat that a follower is full, so it may have proposed a deletion like any other write.
+//! It applies the rule to that deletion as soon as it knows.
+//!
 //! **Bounds.** No deletion takes the last part of a reserve, which is for votes. Deletions of keys stop earlier than those
 //! of datasets, because they free no space before the next snapshot: an application that keeps deleting keys must not
 //! use up what the operator needs. For the same reason they are paced, since a follower's report is a heartbeat old.
@@ -38,6 +41,8 @@ pub(super) enum Deletion {
 }
 
 impl Deletion {
+    pub(super) const ALL: [Self; 2] = [Self::Keys, Self::Dataset];
+
     pub(super) fn of(operation: &Operation) -> Option<Self> {
         match operation.effect().target {
             Target::Dataset { adds: false, .. } => Some(Self::Dataset),
@@ -92,6 +97,28 @@ impl Group {
         Ok(followers)
     }
 
+    /// Finds room for the deletions that were proposed before the disks were known to be full, if they need any.
+    pub(super) fn admit_overtaken_deletions(&mut self, cx: &GroupContext) {
+        for deletion in Deletion::ALL {
+            self.admit_overtaken(deletion, cx);
+        }
+    }
+
+    fn admit_overtaken(&mut self, deletion: Deletion, cx: &GroupContext) {
+        let index = self.followers().unadmitted_deletion(deletion);
+        if index <= self.raw.raft.raft_log.committed
+            || !self.followers().others_lack_space(&self.replicas, cx)
+        {
+            return;
+        }
+        // The entries that a follower lacks include the deletion.
+        let followers = deletion.kept_bytes().iter().find_map(|kept| self.majority_with_room(*kept, cx));
+        if let Some((lead, followers)) = self.lead.as_mut().zip(followers) {
+            lead.followers.set_unadmitted_deletion(deletion, 0);
+            lead.followers.note_deletion(&followers, index);
+        }
+    }
+
     /// The followers that have room for this many bytes, if this leader has too, and they are a majority together.
     fn majority_with_room(&self, bytes: usize, cx: &GroupContext) -> Option<Vec<ReplicaId>> {
         if cx.full_disk.is_some_and(|full| full.reserve_bytes() < bytes) {
@@ -121,12 +148,22 @@ impl Group {
 
     /// Lets these followers have the log up to the last proposal, even if their disks are full.
     pub(super) fn send_deletion_to(&mut self, followers: &[ReplicaId]) {
-        let index = self.last_index() + self.proposals.queued() as u64;
+        let index = self.last_proposal_index();
         if let Some(lead) = &mut self.lead {
-            for id in followers {
-                lead.followers.note_deletion(*id, index);
-            }
+            lead.followers.note_deletion(followers, index);
         }
+    }
+
+    /// Notes that the last proposal is a deletion, for which the disks seemed to have free space.
+    pub(super) fn note_unadmitted_deletion(&mut self, deletion: Deletion) {
+        let index = self.last_proposal_index();
+        if let Some(lead) = &mut self.lead {
+            lead.followers.set_unadmitted_deletion(deletion, index);
+        }
+    }
+
+    fn last_proposal_index(&self) -> u64 {
+        self.last_index() + self.proposals.queued() as u64
     }
 
     /// Whether a follower has yet to store a deletion that was admitted for it.

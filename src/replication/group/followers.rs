@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use raft::ProgressState;
 
+use super::deletions::Deletion;
 use super::replicas::Replicas;
 use super::{GroupContext, RawRaft};
 use crate::ReplicaProgress;
@@ -42,6 +43,9 @@ pub(super) struct Followers {
     throttled: VecMap<ReplicaId, u64>,
     /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
     too_large_for: VecMap<ReplicaId, Timestamp>,
+    /// The index of the last deletion of each kind that was proposed while the disks seemed to have free space, or 0: see
+    /// `deletions`.
+    unadmitted_deletions: [u64; Deletion::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -66,11 +70,21 @@ impl Followers {
         catching_up: VecMap::new(),
         throttled: VecMap::new(),
         too_large_for: VecMap::new(),
+        unadmitted_deletions: [0; Deletion::ALL.len()],
     };
 
     /// Forgets a replica that has left the group.
     pub(super) fn forget(&mut self, id: ReplicaId) {
-        let Self { heard, lost, disks, memory_full, catching_up, throttled, too_large_for } = self;
+        let Self {
+            heard,
+            lost,
+            disks,
+            memory_full,
+            catching_up,
+            throttled,
+            too_large_for,
+            unadmitted_deletions: _,
+        } = self;
         heard.remove(&id);
         lost.remove(&id);
         disks.remove(&id);
@@ -121,10 +135,20 @@ impl Followers {
         self.disks.get(&id).map_or(0, |disk| disk.reserve_bytes)
     }
 
-    pub(super) fn note_deletion(&mut self, id: ReplicaId, index: u64) {
-        if let Some(disk) = self.disks.get_mut(&id) {
-            disk.last_deletion = index;
+    pub(super) fn note_deletion(&mut self, followers: &[ReplicaId], index: u64) {
+        for id in followers {
+            if let Some(disk) = self.disks.get_mut(id) {
+                disk.last_deletion = disk.last_deletion.max(index);
+            }
         }
+    }
+
+    pub(super) fn unadmitted_deletion(&self, deletion: Deletion) -> u64 {
+        self.unadmitted_deletions[deletion as usize]
+    }
+
+    pub(super) fn set_unadmitted_deletion(&mut self, deletion: Deletion, index: u64) {
+        self.unadmitted_deletions[deletion as usize] = index;
     }
 
     pub(super) fn last_deletion(&self, id: ReplicaId) -> u64 {

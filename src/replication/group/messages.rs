@@ -2,14 +2,14 @@
 //!
 //! **Rule.** Raft trusts its peers: it panics on messages that no correct replica sends. So every message is
 //! checked here, against the roster (a replica sends only from its own node) and against Raft's assertions; invalid
-//! messages are dropped and counted. No message, however malformed, may make the driver panic.
+//! messages are dropped and reported. No message, however malformed, may make the driver panic.
 
 use raft::StateRole;
 
 use super::clock::ReportedTime;
 use super::replicas::Replicas;
 use super::{Group, GroupContext, RawRaft, WallClock};
-use crate::convert;
+use crate::{InvalidMessage, convert};
 use roundtable_core::id::{NodeId, ReplicaId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_wire::raft::{Body, GroupMessage, RaftKind, RaftMessage};
@@ -21,24 +21,15 @@ pub(super) const MAX_NUMBER: u64 = 1 << 60;
 /// Marks a vote that overrides vote guards; defined by Raft.
 pub(super) const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
 
-fn is_sane_append(message: &RaftMessage, replicas: &Replicas) -> bool {
-    let mut term = message.log_term.max(1);
-    let ordered = message.entries.iter().all(|entry| {
-        let fits = entry.term >= term && entry.term <= message.term;
-        term = entry.term;
-        fits
-    });
-    ordered
-            && message.log_term <= message.term
-            && (message.log_term == 0) == (message.index == 0)
-            // A replica without state starts from a snapshot, never from the beginning of the log.
-            && (replicas.are_known() || message.index > 0)
+/// Whether the terms of an append are in order.
+fn is_ordered(append: &RaftMessage) -> bool {
+    let terms = append.entries.iter().map(|entry| entry.term);
+    let all = [append.log_term.max(1)].into_iter().chain(terms).chain([append.term]);
+    all.is_sorted() && (append.log_term == 0) == (append.index == 0)
 }
 
-/// Whether Raft can handle the message: it panics on messages that no correct replica sends.
-fn is_sane(message: &RaftMessage, raw: &RawRaft, replicas: &Replicas) -> bool {
-    let raft = &raw.raft;
-    let last = raw.raft.raft_log.last_index();
+/// Whether the fields of a message are in range, and agree with each other.
+fn is_well_formed(message: &RaftMessage) -> bool {
     let numbers = [
         message.term,
         message.log_term,
@@ -47,43 +38,56 @@ fn is_sane(message: &RaftMessage, raw: &RawRaft, replicas: &Replicas) -> bool {
         message.commit_term,
         message.reject_hint,
     ];
-    if message.term == 0
-        || numbers.iter().any(|number| *number > MAX_NUMBER)
-        || message.context.len() > MAX_CONTEXT_BYTES
-        || (message.kind != RaftKind::Append && !message.entries.is_empty())
-    {
-        return false;
-    }
+    message.term > 0
+        && numbers.iter().all(|number| *number <= MAX_NUMBER)
+        && message.context.len() <= MAX_CONTEXT_BYTES
+        && match message.kind {
+            RaftKind::Append => is_ordered(message),
+            RaftKind::Vote | RaftKind::PreVote => {
+                message.entries.is_empty() && message.log_term <= message.term
+            }
+            _ => message.entries.is_empty(),
+        }
+}
+
+/// Checks that Raft can handle the message: it panics on messages that no correct replica sends.
+fn check(message: &RaftMessage, raw: &RawRaft, replicas: &Replicas) -> Result<(), InvalidMessage> {
+    let raft = &raw.raft;
+    let last = raft.raft_log.last_index();
     // Raft ignores messages of earlier terms, whatever they contain.
     let old = message.term < raft.term;
     let leads = raft.state == StateRole::Leader;
-    let leads_same_term = leads && message.term == raft.term;
-    match message.kind {
-        RaftKind::Append => !leads_same_term && is_sane_append(message, replicas),
-        RaftKind::Heartbeat => !leads_same_term && (old || message.commit <= last),
-        // A former leader that returned with less of its log than it had sent ignores this response.
-        RaftKind::AppendResponse => old || !leads || message.reject || message.index <= last,
-        RaftKind::Vote | RaftKind::PreVote => {
-            (replicas.are_known() || planted(Mutation::WipedNodeVotes)) && message.log_term <= message.term
+    let kind = message.kind;
+    Err(match kind {
+        _ if !is_well_formed(message) => InvalidMessage::Malformed(kind),
+        RaftKind::Append | RaftKind::Heartbeat if leads && message.term == raft.term => {
+            InvalidMessage::SecondLeader
         }
-        RaftKind::TimeoutNow
-        | RaftKind::HeartbeatResponse
-        | RaftKind::VoteResponse
-        | RaftKind::PreVoteResponse => true,
-    }
+        // A replica without state starts from a snapshot, never from the beginning of the log.
+        RaftKind::Append if !replicas.are_known() && message.index == 0 => InvalidMessage::BeforeState(kind),
+        RaftKind::Heartbeat if !old && message.commit > last => InvalidMessage::BeyondLog(kind),
+        // A former leader that returned with less of its log than it had sent ignores this response.
+        RaftKind::AppendResponse if !old && leads && !message.reject && message.index > last => {
+            InvalidMessage::BeyondLog(kind)
+        }
+        RaftKind::Vote | RaftKind::PreVote if !replicas.are_known() && !planted(Mutation::WipedNodeVotes) => {
+            InvalidMessage::BeforeState(kind)
+        }
+        _ => return Ok(()),
+    })
 }
 
 impl Group {
-    /// Receives a message for this replica. Invalid messages are dropped and counted.
+    /// Receives a message for this replica. Invalid messages are dropped and reported.
     pub(crate) fn receive(&mut self, node: NodeId, message: GroupMessage, cx: &mut GroupContext) {
         let from = message.from;
         if from.0 == 0 || from == self.id || from.0 > MAX_NUMBER {
-            cx.dropped += 1;
+            cx.invalid = Some(InvalidMessage::WrongSender);
             return;
         }
         match self.replicas.roster().replicas.get(&from) {
             Some(known) if *known != node => {
-                cx.dropped += 1;
+                cx.invalid = Some(InvalidMessage::WrongSender);
                 return;
             }
             Some(_) => {}
@@ -103,8 +107,8 @@ impl Group {
                 if self.has_forgotten(&raft) {
                     self.replicas.send(node, from, Body::Lost, cx);
                 }
-                if !self.step(from, raft, cx) {
-                    cx.dropped += 1;
+                if let Err(invalid) = self.step(from, raft, cx) {
+                    cx.invalid = Some(invalid);
                 }
             }
             Body::SnapshotChunk(chunk) => self.take_chunk(from, node, &chunk, cx),
@@ -168,16 +172,20 @@ impl Group {
             && message.commit > self.last_index()
     }
 
-    fn step(&mut self, from: ReplicaId, mut message: RaftMessage, cx: &mut GroupContext) -> bool {
-        if !is_sane(&message, &self.raw, &self.replicas) {
-            return false;
-        }
-        match message.kind {
+    fn step(
+        &mut self,
+        from: ReplicaId,
+        mut message: RaftMessage,
+        cx: &mut GroupContext,
+    ) -> Result<(), InvalidMessage> {
+        check(&message, &self.raw, &self.replicas)?;
+        let kind = message.kind;
+        match kind {
             RaftKind::Vote | RaftKind::PreVote => {
                 let transfer = message.kind == RaftKind::Vote && message.context == TRANSFER_CONTEXT;
                 if self.election.in_vote_guard(cx.now) && !transfer {
-                    // Refused because of the vote guard. The message is valid, so it is not counted as dropped.
-                    return true;
+                    // Refused because of the vote guard. The message is valid, so it is not reported.
+                    return Ok(());
                 }
                 self.election.postpone_campaign(&self.raw, &self.replicas, cx);
                 self.write_unstable(cx);
@@ -185,11 +193,11 @@ impl Group {
             RaftKind::TimeoutNow => {
                 // Only the leader of the current term can transfer its leadership.
                 if self.raw.raft.leader_id != from.0 || message.term != self.raw.raft.term {
-                    return true;
+                    return Ok(());
                 }
                 self.write_unstable(cx);
                 if !self.may_campaign(cx) {
-                    return true;
+                    return Ok(());
                 }
             }
             RaftKind::VoteResponse => {
@@ -211,6 +219,7 @@ impl Group {
                     lead.followers.note_response(from, message.take_memory_full(), cx.now);
                     if message.kind == RaftKind::HeartbeatResponse {
                         lead.followers.note_disk(from, message.take_full_disk(), cx.now);
+                        self.admit_overtaken_deletions(cx);
                     } else if !message.reject && leads_term {
                         lead.followers.end_probing(from, message.index, &mut self.raw);
                     }
@@ -223,6 +232,6 @@ impl Group {
         self.reported_time.learn(reported, &self.raw);
         let stepped = self.raw.step(convert::to_proto(from, self.id, message));
         self.reported_time.learn(reported, &self.raw);
-        stepped.is_ok()
+        stepped.map_err(|_| InvalidMessage::Stranger(kind))
     }
 }

@@ -326,7 +326,14 @@ impl Group {
         }
         self.raise_before_grant(&operation, cx);
         let enqueued = match deletion_on_full_disks {
-            None => self.enqueue(Some(request), origin, operation, cx),
+            None => {
+                let deletion = Deletion::of(&operation);
+                let enqueued = self.enqueue(Some(request), origin, operation, cx);
+                if let Some(deletion) = deletion.filter(|_| enqueued.is_ok()) {
+                    self.note_unadmitted_deletion(deletion);
+                }
+                enqueued
+            }
             Some(deletion) => self.admit_deletion(deletion, &operation, cx).and_then(|followers| {
                 self.enqueue(Some(request), origin, operation, cx)?;
                 self.send_deletion_to(&followers);

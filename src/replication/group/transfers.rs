@@ -21,7 +21,7 @@ use super::{Group, GroupContext, Persistence, RawRaft, Readability};
 use crate::snapshot::{
     self, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut, TransferTotals,
 };
-use crate::{Output, convert};
+use crate::{InvalidMessage, Output, convert};
 use roundtable_core::codec;
 use roundtable_core::congestion::PIECE_BYTES;
 use roundtable_core::id::{NodeId, ReplicaId};
@@ -375,7 +375,7 @@ impl Group {
                 if is_ready { self.install(cx) } else { SnapshotState::Received(received) }
             }
             Err(Some(state)) => state,
-            Err(None) => return cx.dropped += 1,
+            Err(None) => return cx.invalid = Some(InvalidMessage::MalformedSnapshot),
         };
         let ack = SnapshotAck { transfer: chunk.transfer, state };
         self.replicas.send(node, from, Body::SnapshotAck(ack), cx);

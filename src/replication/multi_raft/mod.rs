@@ -14,8 +14,8 @@ use super::durable::{Stored, Write};
 use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_floor};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, GroupStatus, MemoryUse, MultiRaftConfig, NO_HOLDER, Output, RecoverError, Refusal,
-    SliceConfig,
+    Change, ChangeError, GroupStatus, InvalidMessage, MemoryUse, MultiRaftConfig, NO_HOLDER, Output,
+    RecoverError, Refusal, SliceConfig,
 };
 use roundtable_core::id::{NodeId, PartitionId, ReplicaId, Version};
 use roundtable_core::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -140,7 +140,6 @@ impl MultiRaft {
             let Some(born) =
                 born.filter(|born| born.depth() == 0 || !planted(Mutation::RestartDropsChildren))
             else {
-                self.cx.dropped += 1;
                 continue;
             };
             self.note_depth(born.depth());
@@ -249,6 +248,11 @@ impl MultiRaft {
     /// What that memory is used for.
     pub fn memory_parts(&self) -> MemoryParts {
         MemoryParts::of(self.groups.values().filter_map(Group::machine), self.memory().used)
+    }
+
+    /// The number of datasets in the replica that has the most.
+    pub fn most_datasets(&self) -> usize {
+        self.groups.values().filter_map(Group::machine).map(StateMachine::dataset_count).max().unwrap_or(0)
     }
 
     fn led(&self) -> Vec<PartitionId> {
@@ -566,7 +570,7 @@ impl MultiRaft {
         }
     }
 
-    /// Receives messages from another node's groups. Invalid messages are dropped and counted.
+    /// Receives messages from another node's groups. Invalid messages are dropped: see [`Self::take_invalid`].
     pub fn receive(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
         self.advance_to(now);
         if from == self.cx.me {
@@ -600,7 +604,7 @@ impl MultiRaft {
             return;
         }
         if partition.0 >= self.cx.division.map_or(0, |division| division.count().get()) {
-            self.cx.dropped += 1;
+            self.cx.invalid = Some(InvalidMessage::WrongRecipient);
             return;
         }
         let to = message.to;
@@ -654,7 +658,7 @@ impl MultiRaft {
             return;
         }
         let Ok(group) = Group::blank(partition, to, &mut self.cx) else {
-            self.cx.dropped += 1;
+            self.cx.invalid = Some(InvalidMessage::WrongRecipient);
             return;
         };
         self.groups.insert(partition, group);
@@ -963,9 +967,9 @@ impl MultiRaft {
         self.state(partition).or_else(|| self.damaged.get(&partition)?.machine())
     }
 
-    /// Number of messages that were dropped because no correct replica sends them.
-    pub fn dropped(&self) -> u64 {
-        self.cx.dropped
+    /// If messages were dropped since the last call because no correct replica sends them, why the last one was.
+    pub fn take_invalid(&mut self) -> Option<InvalidMessage> {
+        self.cx.invalid.take()
     }
 
     /// Collects what is applied from now on, for [`MultiRaft::take_observed`]. The caller then checks the invariants itself.

@@ -469,8 +469,8 @@ impl Chaos {
         let open = self.sim.calls.values().filter(|call| !matches!(call, Call::Wait { .. }));
         assert_eq!(open.count(), 0, "a call was never answered");
         assert_eq!(
-            self.sim.nodes.values().map(|node| node.driver.dropped()).sum::<u64>(),
-            0,
+            self.sim.nodes.values_mut().find_map(|node| node.driver.take_invalid()),
+            None,
             "a correct replica sent an invalid message"
         );
     }

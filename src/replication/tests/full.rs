@@ -335,6 +335,24 @@ fn a_deletion_commits_behind_writes_that_the_full_followers_have_refused() {
 }
 
 #[test]
+fn a_deletion_commits_although_its_leader_did_not_know_that_the_followers_are_full() {
+    for seed in seeds(5) {
+        for (deletion, kibibytes, commits) in
+            [(delete_key(), 3000, true), (delete_dataset(), 1000, true), (delete_key(), 1000, false)]
+        {
+            let (mut sim, nodes) = durable(seed, 1);
+            for node in &nodes[1..] {
+                sim.driver(*node).set_full(true);
+                sim.driver(*node).set_reserve(kibibytes * KIB);
+            }
+            let request = sim.propose(nodes[0], P, deletion);
+            sim.run(ms(2000));
+            assert_eq!(matches!(sim.outcomes.get(&request), Some(Outcome::Reply(_))), commits);
+        }
+    }
+}
+
+#[test]
 fn a_follower_that_is_far_behind_spends_no_reserve_on_a_deletion() {
     let (mut sim, nodes) = durable(1, 1);
     fill_to_reserve(&mut sim, nodes[2], 3000);

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::cluster;
 use super::sim::{ms, node_id};
+use super::{P, cluster};
+use crate::InvalidMessage;
 use crate::config::{Roster, VoterConfig};
 use crate::snapshot::SnapshotHeader;
 use roundtable_core::codec;
@@ -186,5 +187,45 @@ proptest! {
             sim.run(ms(pause / 8));
         }
         sim.run(ms(3000));
+    }
+}
+
+#[test]
+fn a_dropped_message_is_reported_with_its_reason() {
+    use InvalidMessage::{BeyondLog, Malformed, SecondLeader, WrongRecipient, WrongSender};
+    use RaftKind::{Append, AppendResponse, Heartbeat};
+
+    let (mut sim, nodes) = cluster(1, 1, 2);
+    sim.run(ms(1000));
+    let statuses = [0, 1].map(|at| sim.status(nodes[at], P).unwrap());
+    let (leader, follower, (last, term)) = (0, 1, statuses[0].last);
+    let mut report = |to: usize, kind, change: fn(&mut GroupMessage, &mut RaftMessage)| {
+        let mut raft = RaftMessage {
+            kind,
+            term,
+            log_term: term,
+            index: last,
+            commit: last,
+            commit_term: 0,
+            reject: false,
+            reject_hint: 0,
+            context: Vec::new(),
+            entries: Vec::new(),
+        };
+        let mut message = GroupMessage::new(P, statuses[1 - to].replica, statuses[to].replica, Body::Inquiry);
+        change(&mut message, &mut raft);
+        message.body = Body::Raft(raft);
+        let now = sim.now;
+        sim.driver(nodes[to]).receive(nodes[1 - to], vec![message], now);
+        sim.driver(nodes[to]).take_invalid()
+    };
+    assert_eq!(report(follower, Append, |_, raft| raft.log_term += 1), Some(Malformed(Append)));
+    assert_eq!(report(follower, Append, |message, _| message.from = message.to), Some(WrongSender));
+    assert_eq!(report(follower, Append, |message, _| message.partition.0 += 1), Some(WrongRecipient));
+    assert_eq!(report(follower, Heartbeat, |_, raft| raft.commit += 1), Some(BeyondLog(Heartbeat)));
+    assert_eq!(report(leader, AppendResponse, |_, raft| raft.index += 1), Some(BeyondLog(AppendResponse)));
+    assert_eq!(report(leader, Heartbeat, |_, _| {}), Some(SecondLeader));
+    for (to, kind) in [(follower, Append), (follower, Heartbeat), (leader, AppendResponse)] {
+        assert_eq!(report(to, kind, |_, _| {}), None, "{kind:?}");
     }
 }

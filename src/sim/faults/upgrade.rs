@@ -11,7 +11,6 @@ use crate::features::Feature;
 use crate::world::program::{Program, Upgrade};
 use crate::world::{Alarm, World};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_protocol::Protocol;
 use roundtable_wire::Member;
 
@@ -32,7 +31,7 @@ impl World {
         let Upgrade { old, new } = self.upgrade;
         let all_are_new = self.older().is_empty();
         if all_are_new
-            && self.machines[&node].protocol.as_ref().is_some_and(|protocol| protocol.level() < Level::LATEST)
+            && self.machines[&node].protocol.as_ref().is_some_and(|protocol| protocol.level() < new.binary)
         {
             self.count("finishes");
             self.program = new;
@@ -81,13 +80,14 @@ impl World {
         self.restart_in(node, after);
     }
 
-    /// Asks a node to finish; it may refuse.
+    /// Asks a node to finish at the level of its binary; it may refuse.
     pub(crate) fn finish(&mut self, node: NodeId) {
         let swarm = self.swarm_of(node);
-        self.with(node, |protocol, _| drop(protocol.finish(swarm, Level::LATEST)));
+        let level = self.machines[&node].program.binary;
+        self.with(node, |protocol, _| drop(protocol.finish(swarm, level)));
     }
 
-    /// Checks that every node and every replica has the latest level.
+    /// Checks that every node and every replica has the level of its binary.
     pub(crate) fn check_finished(&mut self) -> Result<(), Violation> {
         let partitions = self.ids();
         for (node, machine) in &mut self.machines {
@@ -95,7 +95,7 @@ impl World {
             let own = swarm.level();
             let states =
                 partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
-            if states.chain([own]).any(|level| level < Level::LATEST) {
+            if states.chain([own]).any(|level| level < machine.program.binary) {
                 let what = format!("not on {node:?}, which has level {own}");
                 return Err(Violation::new("an upgrade finishes", format!("{what}\n{}", self.groups())));
             }

@@ -42,7 +42,9 @@ use roundtable_protocol::disk_stalls::StallDetector;
 use roundtable_protocol::{Creation, NodeEvent, Output, Protocol, ProtocolConfig};
 use roundtable_replication::SliceConfig;
 use roundtable_ring::{Host, PartitionCount, ReplicaCount, Ring, Span};
-use roundtable_wire::{Member, Message, NodeStatus, Refusal, Request, Response, StorageStatus, SwarmView};
+use roundtable_wire::{
+    Member, Message, NodeResponse, NodeStatus, Refusal, Request, Response, StorageStatus, SwarmView,
+};
 
 /// How long a forwarded request may take, as in `node::runtime`; waits are bounded by their callers.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -218,6 +220,8 @@ pub(crate) struct World {
     pub(crate) originals: BTreeMap<SwarmId, SwarmId>,
     /// Changes or drops each message. A test uses it to imitate another version.
     pub(crate) rewrite: Option<Hidden<Rewrite>>,
+    /// The nodes whose status shows another version than this one.
+    pub(crate) versions: BTreeMap<NodeId, &'static str>,
     /// The secret of new machines; `None`: their swarm is open.
     pub(crate) secret: Option<Secret>,
     /// The responses to an operator's requests.
@@ -259,6 +263,7 @@ impl World {
             reboots: BTreeMap::new(),
             originals: BTreeMap::new(),
             rewrite: None,
+            versions: BTreeMap::new(),
             secret: None,
             responses: BTreeMap::new(),
             expelled: BTreeSet::new(),
@@ -816,7 +821,12 @@ impl World {
         }
     }
 
-    fn respond(&mut self, node: NodeId, request_id: u64, response: Response) {
+    fn respond(&mut self, node: NodeId, request_id: u64, mut response: Response) {
+        if let Response::Node(NodeResponse::Status(status)) = &mut response
+            && let Some(version) = self.versions.get(&status.node)
+        {
+            (*version).clone_into(&mut status.version);
+        }
         match self.asked.remove(&(node, request_id)) {
             Some(Asker::Client(call)) => {
                 let after = self.trip();

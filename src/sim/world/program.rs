@@ -28,7 +28,7 @@ impl Upgrade {
     pub(crate) const NONE: Self = Self { old: Program::CURRENT, new: Program::CURRENT };
 
     /// The new program knows one more level, which the swarm uses only after a finish. These are the levels of 0.1.10 and
-    /// 0.2.0, because this version has no level above its floor.
+    /// 0.2.0, because no level above this version's floor adds an operation.
     pub(crate) const BETWEEN_LEVELS: Self = Self {
         old: Program { binary: Level::SIX, floor: Level::SIX },
         new: Program { binary: Level::SEVEN, floor: Level::SIX },
@@ -40,8 +40,8 @@ impl Upgrade {
         Self { old: Program { binary: Level::FLOOR, floor: level }, new: Program::CURRENT }
     }
 
-    /// The level that the swarm begins at.
-    pub(crate) const fn first_level(self) -> Level {
-        self.old.floor
+    /// The level that the swarm begins at. Without an upgrade, that is the highest.
+    pub(crate) fn first_level(self) -> Level {
+        if self.old == self.new { self.old.binary } else { self.old.floor }
     }
 }

@@ -57,6 +57,8 @@ const FORMAT_OF_LEVEL_SIX: u8 = 11;
 const FORMAT_WITH_XXH3: u8 = 12;
 /// First byte of the snapshot of a partition of level 7, whatever it holds.
 const FORMAT_OF_LEVEL_SEVEN: u8 = 13;
+/// First byte of the snapshot of a partition of level 8, whatever it holds.
+const FORMAT_OF_LEVEL_EIGHT: u8 = 14;
 /// Bytes of a record's length, little endian.
 const LENGTH_BYTES: usize = 4;
 /// As the lease of a [`Record::ClaimEntry`]: its note encodes the real lease, a queue lease and the real note. A backup

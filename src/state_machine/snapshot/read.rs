@@ -7,8 +7,8 @@ use bincode::config;
 
 use super::checksum::{CHECKSUM_BYTES, Checksum};
 use super::{
-    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SEVEN, FORMAT_OF_LEVEL_SIX,
-    FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
+    FORMAT, FORMAT_OF_LEVEL_EIGHT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SEVEN,
+    FORMAT_OF_LEVEL_SIX, FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
     FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3, LEASE_IN_NOTE, LENGTH_BYTES, Record, malformed,
 };
 use crate::collection::Collection;
@@ -141,7 +141,7 @@ impl Restoring {
         if self.format == 0 {
             match records.split_first() {
                 None => return Ok(0),
-                Some((format @ FORMAT..=FORMAT_OF_LEVEL_SEVEN, rest)) => {
+                Some((format @ FORMAT..=FORMAT_OF_LEVEL_EIGHT, rest)) => {
                     self.format = *format;
                     records = rest;
                 }
@@ -188,6 +188,7 @@ impl Restoring {
             return Err(malformed("snapshot has a version floor above the limit"));
         }
         let level = match self.format {
+            FORMAT_OF_LEVEL_EIGHT => Level::EIGHT,
             FORMAT_OF_LEVEL_SEVEN => Level::SEVEN,
             FORMAT_OF_LEVEL_SIX | FORMAT_WITH_XXH3 => Level::SIX,
             FORMAT_OF_LEVEL_FIVE => Level::FIVE,

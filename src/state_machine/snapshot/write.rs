@@ -7,9 +7,9 @@ use std::vec;
 
 use super::checksum::Checksum;
 use super::{
-    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SEVEN, FORMAT_OF_LEVEL_THREE,
-    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3,
-    LEASE_IN_NOTE, LENGTH_BYTES, Record,
+    FORMAT, FORMAT_OF_LEVEL_EIGHT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SEVEN,
+    FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
+    FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3, LEASE_IN_NOTE, LENGTH_BYTES, Record,
 };
 use crate::calendar::Calendar;
 use crate::collection::{Collection, PIECE_BYTES};
@@ -80,6 +80,7 @@ impl Frozen {
     pub(crate) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match level {
+            Level::EIGHT => FORMAT_OF_LEVEL_EIGHT,
             Level::SEVEN => FORMAT_OF_LEVEL_SEVEN,
             _ if level.has_xxh3_snapshots() => FORMAT_WITH_XXH3,
             Level::FIVE => FORMAT_OF_LEVEL_FIVE,

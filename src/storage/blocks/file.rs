@@ -7,6 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::index::{Flaw, Header};
+use roundtable_core::buffers;
 use roundtable_core::dataset::MAX_BLOCK_BYTES;
 
 /// A block file begins with these bytes, the checksum and the length: 32 bits each, little endian.
@@ -60,10 +61,10 @@ pub(super) fn open_block(path: &Path) -> io::Result<(Header, File)> {
 /// Reads a block, and checks it against its header and against the header that it is `known` to have.
 pub(super) fn read(path: &Path, known: Option<Header>) -> io::Result<(Header, Bytes)> {
     let (header, file) = open_block(path)?;
-    let mut bytes = Vec::with_capacity(header.length as usize);
+    let mut bytes = buffers::take(header.length as usize);
     file.take(header.length.into()).read_to_end(&mut bytes)?;
     if Header::of(&bytes) != header || known.is_some_and(|known| known != header) {
         return Err(damaged("its checksum is wrong"));
     }
-    Ok((header, bytes.into()))
+    Ok((header, buffers::share(bytes)))
 }

@@ -48,7 +48,7 @@ impl StoredBlock {
         self.flaw.is_none() && !self.is_departing
     }
 
-    fn bytes(self) -> u64 {
+    pub(super) fn bytes(self) -> u64 {
         self.header.map_or(0, |header| header.length.into())
     }
 }

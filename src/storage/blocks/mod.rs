@@ -80,6 +80,8 @@ struct State {
     unwritten: u64,
     /// See [`BlockStore::set_log_growth`].
     log_growth: u64,
+    /// The size that the blocks could reach on their disk when it was last measured.
+    disk_capacity: u64,
     /// The number of blocks that are being written.
     writing: usize,
     /// The datasets to delete if there is no room, in this order.
@@ -157,6 +159,7 @@ impl BlockStore {
             reserved: 0,
             unwritten: 0,
             log_growth: 0,
+            disk_capacity: u64::MAX,
             writing: 0,
             spare: Arc::default(),
         };
@@ -185,6 +188,24 @@ impl BlockStore {
     pub fn used(&self) -> u64 {
         let state = self.state();
         state.index.bytes() + state.reserved
+    }
+
+    /// The bytes that can still be stored, also by deleting spare datasets. The disk counts as last
+    /// [measured](Self::measure_disk).
+    pub fn free(&self) -> u64 {
+        let state = self.state();
+        let spare = state.spare.iter().filter_map(|id| state.index.datasets().get(id));
+        let spare: u64 = spare.flat_map(|dataset| dataset.blocks.values()).map(|block| block.bytes()).sum();
+        self.budget.min(state.disk_capacity).saturating_sub(state.index.bytes() + state.reserved - spare)
+    }
+
+    /// Measures the free space of the disk for [`free`](Self::free). Blocks the thread.
+    pub fn measure_disk(&self) {
+        let Some(space) = (self.space_at)(self.location.path()) else { return };
+        let mut state = self.state();
+        let on_disk = (state.index.bytes() + state.reserved).saturating_sub(state.unwritten);
+        state.disk_capacity =
+            (on_disk + space.free_bytes).saturating_sub(state.log_growth + margin_bytes(space.total_bytes));
     }
 
     /// The swarm of these blocks.

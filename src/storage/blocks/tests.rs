@@ -324,6 +324,20 @@ fn blocks_and_runs_leave_the_margin_free() {
 }
 
 #[test]
+fn the_free_space_is_bound_by_the_disk_and_includes_spare_datasets() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = on_small_disk(directory.path());
+    put(&store, block(1, 0), &[1; 100]).unwrap();
+    fs::write(directory.path().join("other"), [1; 150]).unwrap();
+    store.measure_disk();
+    assert_eq!(store.free(), 350);
+    put(&store, block(2, 0), &[1; 50]).unwrap();
+    assert_eq!(store.free(), 300);
+    store.set_spare(&[DatasetId(1)]);
+    assert_eq!(store.free(), 400);
+}
+
+#[test]
 fn a_short_margin_costs_only_spare_datasets_and_the_oldest_first() {
     let directory = tempfile::tempdir().unwrap();
     let store = on_small_disk(directory.path());

@@ -36,6 +36,11 @@ pub enum LabelError {
 }
 
 impl Labels {
+    /// The name of the label by which a node says that it has saved a change of its labels. To remove it undoes the change.
+    /// It is a label because version 0.2.0 passes those on, and would close its link at a new field. Clients hide it.
+    #[doc(hidden)]
+    pub const SAVED_MARK: &str = "roundtable.saved";
+
     /// Checks names and values.
     ///
     /// # Errors
@@ -71,6 +76,20 @@ impl Labels {
     /// All names with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.split(',').filter_map(|label| label.split_once('='))
+    }
+
+    /// Whether they include [`Labels::SAVED_MARK`].
+    #[doc(hidden)]
+    pub fn is_marked(&self) -> bool {
+        self.get(Self::SAVED_MARK).is_some()
+    }
+
+    /// The same with or without [`Labels::SAVED_MARK`]. They stay without it if it doesn't fit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn marked_if(&self, is_marked: bool) -> Self {
+        let others = self.iter().filter(|(name, _)| *name != Self::SAVED_MARK);
+        Self::new(others.chain(is_marked.then_some((Self::SAVED_MARK, "")))).unwrap_or_else(|_| self.clone())
     }
 
     /// Whether there are none.

@@ -48,7 +48,7 @@ impl NodeCall for ListMembers {
 }
 
 /// Change the labels of the node. It responds with all that it has then.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLabels {
     /// The labels to add or replace.
     pub set: Labels,

@@ -1,7 +1,8 @@
 //! Requests about one node, or about the swarm as it sees it. The node answers them itself.
 //!
 //! Each request is a struct in its own file, with its answer type and the function by which a [`Member`] answers it. To
-//! add one, write its file and add it to the list below; `Client::ask` sends it.
+//! add one, write its file and add it to the list below; `Client::ask` sends it. A mere fact about a node needs no request:
+//! it becomes a field of [`NodeReport`].
 
 mod block_count;
 mod copies;
@@ -19,6 +20,7 @@ mod policy;
 mod ready;
 mod recover;
 mod redis;
+mod report;
 mod status;
 mod stop;
 mod ticket;
@@ -44,6 +46,7 @@ pub use names::{MemberNames, NodeName, NodeNameError};
 pub use peers::{LeaderPenalty, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
 pub use ready::StartPhase;
 pub use redis::RedisPorts;
+pub use report::{BlockSpace, EncodedReport, NodeReport};
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
 pub use upgrade::{Description, MemberMetadata};
 pub use verify::{ReplicaDigests, Verification, VerifyStep};
@@ -198,6 +201,11 @@ pub trait Member {
     /// How long writes wait at the node, and what it refuses.
     fn load(&self, _now: Timestamp) -> NodeLoad {
         NodeLoad::default()
+    }
+
+    /// The part of the node's report that the protocol knows.
+    fn report(&self) -> NodeReport {
+        NodeReport::default()
     }
 
     /// The members that have a name.
@@ -401,4 +409,6 @@ requests! {
     members::ChangeLabels,
     /// How many reads the caches of the node's own clients have answered.
     metrics::CountCacheHits,
+    /// The node's other facts, by their names.
+    report::GetReport,
 }

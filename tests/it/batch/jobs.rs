@@ -107,6 +107,7 @@ async fn a_job_can_read_keys() {
     let job = client.job("frequency").argument("2").keys("user/");
     assert_eq!(collect(job).await, by_city);
     assert_eq!(collect(client.job("count").keys("")).await, ["600"]);
+    assert_eq!(collect(client.job("count").keys("").live()).await, ["600"]);
     let job = client.job("grep").argument("city3").keys("user/1").output("found");
     let summary = run(job).await;
     assert_eq!(summary.input_records, 111);
@@ -116,6 +117,12 @@ async fn a_job_can_read_keys() {
         .collect();
     expected.sort();
     assert_eq!(sorted_lines(&get(&client, "found").await.unwrap()), expected);
+
+    client.put("user/large", vec![b'x'; roundtable::MAX_VALUE_BYTES]).await.unwrap();
+    let refused = client.job("count").keys("user/").collect(|_| {}).await.unwrap_err();
+    assert!(refused.to_string().contains("`user/large` is too large"), "{refused}");
+    assert_eq!(collect(client.job("count").keys("user/").live()).await, ["301"]);
+    assert_eq!(futures::StreamExt::count(client.datasets()).await, 1, "no copy of the keys stays");
 }
 
 /// Counts lines by length, with every function that a program can have.

@@ -1,5 +1,6 @@
 //! Batch computing: datasets, sort, jobs and tables.
 
+mod dataset_commands;
 mod datasets;
 mod jobs;
 mod offered_commands;

@@ -65,7 +65,7 @@ async fn a_record_that_fails_costs_no_other() {
     let failed: Vec<_> = summary.failed.iter().map(|it| [&it.record[..], b"\n"].concat()).collect();
     assert_eq!(failed.concat(), numbers(is_unlucky).as_bytes());
     assert_eq!(summary.failed[0].to_string(), "`107`: the program failed: unlucky");
-    for job in [client.job("picky").keys(""), client.job("count").input("list")] {
+    for job in [client.job("picky").keys("").live(), client.job("count").input("list")] {
         let refused = within("refused", job.keep_going().collect(|_| {})).await;
         assert!(matches!(refused, Err(JobError::Unsupported(_))), "{refused:?}");
     }

@@ -24,16 +24,16 @@ async fn datasets(node: &Node) -> usize {
 async fn files_are_sorted_as_they_come() {
     let (desk, node) = machine_with_node().await;
     let cases: [(&str, &[u8], &str, &[u8]); 14] = [
-        ("a.txt", b"a;30\nb;4\nc;100\n", "--as csv --by 2 -n", b"b;4\na;30\nc;100\n"),
-        ("a.csv", b"a;30\nb;4\nc;100\nd;4\n", "--by 2 -nu", b"b;4\na;30\nc;100\n"),
-        ("a.csv", b"a;30,1\nb;4,9\nc;100,5\n", "--by 2 -nr", b"c;100,5\na;30,1\nb;4,9\n"),
-        ("a.tsv", b"Ann Lee\t30\nBob\t4\n", "--by 2 -n", b"Bob\t4\nAnn Lee\t30\n"),
-        ("a.csv", b"tv 55\" wide,300\nradio,20\n", "--by 2 -n", b"radio,20\ntv 55\" wide,300\n"),
-        ("a.CSV", b"a,1.5E+03\nb,5\nc,2.5E-01\n", "--by 2 -n", b"c,2.5E-01\nb,5\na,1.5E+03\n"),
+        ("a.txt", b"a;30\nb;4\nc;100\n", "--no-header --as csv --by 2 -n", b"b;4\na;30\nc;100\n"),
+        ("a.csv", b"a;30\nb;4\nc;100\nd;4\n", "--no-header --by 2 -nu", b"b;4\na;30\nc;100\n"),
+        ("a.csv", b"a;30,1\nb;4,9\nc;100,5\n", "--no-header --by 2 -nr", b"c;100,5\na;30,1\nb;4,9\n"),
+        ("a.tsv", b"Ann Lee\t30\nBob\t4\n", "--no-header --by 2 -n", b"Bob\t4\nAnn Lee\t30\n"),
+        ("a.csv", b"tv 55\" wide,300\nradio,20\n", "--no-header --by 2 -n", b"radio,20\ntv 55\" wide,300\n"),
+        ("a.CSV", b"a,1.5E+03\nb,5\nc,2.5E-01\n", "--no-header --by 2 -n", b"c,2.5E-01\nb,5\na,1.5E+03\n"),
         ("a.csv", b"name,n\nZoe,3\nBob,3\nAl,-2\n", "--by N:nr --by name", b"name,n\nBob,3\nZoe,3\nAl,-2\n"),
-        ("a.csv", b"\xef\xbb\xbf50,a\n7,b\n", "--by 1 -n", b"\xef\xbb\xbf7,b\n50,a\n"),
-        ("a.csv", b"a,\"1,200\"\nb,30\n", "--by 2 -n --decimal .", b"b,30\na,\"1,200\"\n"),
-        ("a.txt", b"a:30\nb:4\n", "-t : --by 2 -n", b"b:4\na:30\n"),
+        ("a.csv", b"\xef\xbb\xbf50,a\n7,b\n", "--no-header --by 1 -n", b"\xef\xbb\xbf7,b\n50,a\n"),
+        ("a.csv", b"a,\"1,200\"\nb,30\n", "--no-header --by 2 -n --decimal .", b"b,30\na,\"1,200\"\n"),
+        ("a.txt", b"a:30\nb:4\n", "--no-header -t : --by 2 -n", b"b:4\na:30\n"),
         ("a.txt", b"\xff\xfeb\0\r\0\n\0a\0\r\0\n\0", "-s", b"\xff\xfea\0\r\0\n\0b\0\r\0\n\0"),
         ("a.txt", GZIP, "-s", b"a\nb\n"),
         ("a.txt", b"b\nB\na\n", "-fu", b"a\nb\n"),
@@ -78,9 +78,10 @@ async fn datasets_are_read_as_files_are() {
     desk.save("d", "a,30\nb,4\n");
     desk.out("dataset put d d");
     desk.save("d", "new\n");
-    assert_eq!(desk.out("sort d --as csv --by 2 -n"), "b,4\na,30\n");
-    desk.says("sort d", 0, "both a dataset and a file");
-    desk.says("sort dataset:d --by 2", 1, "no record has a field 2");
+    assert_eq!(desk.out("sort dataset:d --as csv --no-header --by 2 -n"), "b,4\na,30\n");
+    desk.says("sort d", 2, "both a dataset and a file");
+    desk.says("sort dataset:d -o table", 2, "./table for the file");
+    desk.says("sort dataset:d --by 2", 1, "give `--as csv`");
     assert_eq!(desk.out("sort ./d"), "new\n");
     desk.save("packed", GZIP);
     desk.out("dataset put z packed");
@@ -108,10 +109,10 @@ async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
     let rows = format!("{};2\n", "x".repeat(997)).repeat(300);
     desk.save("t", format!("{rows}y;1,5\n"));
     desk.out("dataset put c.csv t");
-    assert!(desk.out("sort c.csv --by 2 -n") == format!("y;1,5\n{rows}"));
+    assert!(desk.out("sort c.csv --no-header --by 2 -n") == format!("y;1,5\n{rows}"));
     desk.save("t", format!("{rows}y;?\n"));
     desk.out("dataset put d.csv t");
-    desk.says("sort d.csv --by 2 -n -o e", 1, "line 301: `?` is not a number");
+    desk.says("sort d.csv --no-header --by 2 -n -o e", 1, "line 301: `?` is not a number");
     assert_eq!(datasets(&node).await, 4);
 }
 
@@ -125,8 +126,13 @@ async fn built_in_programs_read_tables_and_any_text() {
         ("a.csv", cities, "top --arg 2 --header", "name;city;n\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n"),
         ("a.csv", cities, "count --header", "3\n"),
         ("a.csv", cities, "grep --arg Lee --header", "name;city;n\r\nAnn Lee;Paris;3,5\r\n"),
-        ("a.csv", "a b,a\n", "word-count", "a\t2\nb\t1\n"),
-        ("a.txt", "Ann,Paris,3\nBob,Paris,40\n", "top --arg 1 --arg 3 --as csv", "Bob,Paris,40\n"),
+        ("a.csv", "a b,a\n", "word-count --no-header", "a\t2\nb\t1\n"),
+        (
+            "a.txt",
+            "Ann,Paris,3\nBob,Paris,40\n",
+            "top --arg 1 --arg 3 --as csv --no-header",
+            "Bob,Paris,40\n",
+        ),
         ("a.txt", "北京\u{3000}上海\u{a0}北京\n", "word-count", "上海\t1\n北京\t2\n"),
         ("a.txt", "北京，北。It's\n", "word-count --arg unicode", "It's\t1\n京\t1\n北\t2\n"),
         ("a.txt", "\u{feff}the cat\r\nthe dog\r\n", "word-count", "cat\t1\ndog\t1\nthe\t2\n"),
@@ -138,6 +144,10 @@ async fn built_in_programs_read_tables_and_any_text() {
     desk.save("a.csv", cities);
     desk.says("job run top --arg 1 --arg city -i a.csv", 1, "line 2: `Paris` is not a number");
     desk.says("job run frequency --arg 3 -i a.txt", 1, "no record has a field 3");
+    desk.save("b.txt", "name,amount\nAnn,10\nBob,30\n");
+    for program in ["top --arg 1", "word-count"] {
+        desk.says(&format!("job run {program} -i b.txt"), 1, "give `--as csv`");
+    }
     desk.out("dataset put cities a.csv --as csv");
     desk.out("job run frequency --arg city -i cities -o counts");
     assert_eq!(desk.out("job run top --arg 1 -i counts"), "Paris\t2\n");
@@ -148,7 +158,7 @@ async fn built_in_programs_read_tables_and_any_text() {
 async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
     let (desk, _node) = machine_with_node().await;
     for (page, table, command, expected) in [
-        (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg rich -i", "a,Zürich|"),
+        (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg rich --no-header -i", "a,Zürich|"),
         (
             WINDOWS_1252,
             "id;Betrag|a;1.200,00 €|b;5,00 €|",
@@ -168,7 +178,7 @@ async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
     }
 
     desk.save("a.txt", b"Z\xfcrich\nBern\n");
-    desk.says("job run grep --arg Zürich -i a.txt", 0, "--encoding windows-1252");
+    desk.says("job run grep --arg Zürich -i a.txt", 1, "--encoding windows-1252");
     desk.out("job run grep --arg Zürich -i a.txt --encoding cp1252 -o dataset:found");
     assert_eq!(desk.piped("dataset get found", b"").1, b"Z\xfcrich\n");
     desk.says("sort a.txt --encoding euc-jp", 1, "line 1 is not in EUC-JP");
@@ -191,7 +201,7 @@ async fn text_with_tabs_is_a_table_if_a_column_is_named() {
     assert_eq!(desk.out("sort a.txt --by amount:n"), sorted);
     assert_eq!(desk.out("job run frequency --arg city -i a.txt"), "New Delhi\t1\nNew York\t1\nOslo\t1\n");
     assert_eq!(desk.out("job run top --arg 1 --arg amount -i a.txt"), [header, delhi].concat());
-    desk.says("job run frequency --arg 2 -i a.txt", 0, "--as csv");
+    desk.says("job run frequency --arg 2 -i a.txt", 1, "--as csv");
     let utf16 =
         |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     desk.save("a.txt", utf16(table));
@@ -226,25 +236,27 @@ async fn dates_and_accounts_are_sorted_by_their_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn command_lines_of_the_first_release_give_their_result() {
+async fn a_table_is_read_only_once_the_user_has_said_whether_it_has_a_header() {
     let (desk, _node) = machine_with_node().await;
     desk.save("people.csv", "name,city,age\nzoe,Rome,9\nann,Oslo,31\nbob,Bern,4\n");
     desk.save("tags.csv", "red;blue,2\nred;green,1\ngrey;white,3\n");
-    for (line, expected, hint) in [
+    for (line, option, expected) in [
         (
             "sort people.csv --as csv --by 3 --numeric",
-            "name,city,age\nbob,Bern,4\nzoe,Rome,9\nann,Oslo,31\n",
             "--header",
+            "name,city,age\nbob,Bern,4\nzoe,Rome,9\nann,Oslo,31\n",
         ),
-        ("job run top --arg 1 --arg 3 --input people.csv --as csv", "ann,Oslo,31\n", "--header"),
-        ("sort tags.csv --as csv --by 2", "red;green,1\nred;blue,2\ngrey;white,3\n", "-t names"),
-        ("sort tags.csv", "grey;white,3\nred;blue,2\nred;green,1\n", "-t names"),
+        (
+            "job run top --arg 1 --arg 3 --input people.csv --as csv",
+            "--header",
+            "name,city,age\nann,Oslo,31\n",
+        ),
+        ("job run count --input people.csv", "--header", "3\n"),
+        ("sort tags.csv --as csv --by 2", "--no-header", "red;green,1\nred;blue,2\ngrey;white,3\n"),
+        ("sort tags.csv", "--no-header", "grey;white,3\nred;blue,2\nred;green,1\n"),
     ] {
-        let (code, out, notes) = desk.piped(line, b"");
-        assert!(
-            (code, &*out) == (0, expected.as_bytes()) && notes.contains(hint),
-            "{line}: {out:?}, {notes}"
-        );
+        desk.says(line, 1, "give --header if it names the columns, or --no-header");
+        assert_eq!(desk.out(&format!("{line} {option}")), expected);
     }
     desk.says("sort tags.csv --by 2", 1, "name the separator with -t");
 }

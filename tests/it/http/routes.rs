@@ -287,6 +287,59 @@ async fn an_atomic_listing_is_whole_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn reads_of_a_prefix_through_any_interface_see_no_half_of_a_transaction() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let (client, server, port) = (client_of(&node), serve(&node).await, redis::serve(&node).await);
+    client.put_many((0..40).map(|number| (format!("order/open/{number}"), "v"))).await.unwrap();
+    let moves = async {
+        for (from, to) in [("open", "paid"), ("paid", "open")].into_iter().cycle() {
+            for number in 0..40 {
+                let moved = client.transaction().delete(format!("order/{from}/{number}"));
+                moved.put(format!("order/{to}/{number}"), "v").commit().await.unwrap();
+            }
+        }
+    };
+    let reads = async {
+        for _ in 0..20 {
+            let page = ask(&server, "GET /v1/kv?prefix=order/&limit=40", &[], "").await.json();
+            assert!(page["entries"].as_array().unwrap().len() == 40 || !page["next"].is_null(), "{page}");
+            let mut redis = Redis::connect(&port.address().to_string()).await;
+            assert_eq!(redis.ask(&["keys", "order/*"]).await.unwrap(), "*40");
+            assert_eq!(client.job("count").keys("order/").collect(|_| {}).await.unwrap().0, [b"40"]);
+        }
+    };
+    tokio::select! {
+        () = moves => {}
+        () = within("the reads", reads) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_large_collection_comes_whole_or_as_an_error() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    let list = client_of(&node).list("large");
+    let grow = async |elements| {
+        for _ in 0..elements {
+            list.push_back(vec![b'x'; 500_000]).await.unwrap();
+        }
+    };
+    grow(4).await;
+    let length = |json: Value| json.as_array().map(Vec::len);
+    assert_eq!(length(ask(&server, "GET /v1/kv/large", &[], "").await.json()), Some(4));
+    assert_eq!(length(machine.out("watch large --count 1 -- cat").parse().unwrap()), Some(4));
+    let entry = &ask(&server, "GET /v1/kv?prefix=large", &[], "").await.json()["entries"][0];
+    assert!(entry["value"].is_null() && entry["error"].is_string() && entry["length"] == 4, "{entry}");
+    grow(14).await;
+    let refused = ask(&server, "GET /v1/kv/large", &[], "").await;
+    assert!(refused.status == 400 && refused.body.contains("more than 8 MiB"), "{}", refused.status);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted_only_by_a_request_that_means_all_of_it() {
     let machine = machine();
     let node = start(on(&machine).partitions(4)).await;
@@ -888,6 +941,48 @@ async fn datasets_are_written_and_read_under_conditions_and_in_ranges() {
     assert_eq!(send("DELETE", &[&format!("If-Match: {tag}")], "").await.json()["existed"], true);
     assert_eq!(send("DELETE", &[], "").await.json()["existed"], false);
     assert_eq!((send("PUT", &[], "").await.status, &*send("GET", &[], "").await.body), (200, ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_sends_its_whole_body_first_gets_the_refusal() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let (server, large) = (serve(&node).await, "x".repeat(20 << 20));
+    assert_eq!(bare(&server, "PUT /v1/datasets/file", &[], &large).await.status, 401);
+    assert_eq!(ask(&server, "PUT /v1/datasets/file", &["If-Match: *"], &large).await.status, 412);
+    assert_eq!(ask(&server, "PUT /v1/kv/key", &[], &large).await.status, 413);
+
+    let mut stream = TcpStream::connect(server.address()).await.unwrap();
+    let head = format!("PUT /v1/kv/key HTTP/1.1\r\nHost: {}\r\nTransfer-Encoding: chunked", server.address());
+    let chunks = "\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    stream.write_all(format!("{head}\r\n{}{chunks}{head}{chunks}", token(&server)).as_bytes()).await.unwrap();
+    let mut text = String::new();
+    within("the second answer ends the connection", stream.read_to_string(&mut text)).await.unwrap();
+    let (stored, refused) = text.split_once("HTTP/1.1 401").unwrap();
+    assert!(!stored.contains("connection: close") && refused.contains("connection: close"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datasets_are_listed_and_deleted_by_prefix() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(2)).await;
+    let server = serve(&node).await;
+    for name in ["a/2", "a/", "a/1", "b", ".run/0123456789abcdef/input"] {
+        assert_eq!(ask(&server, &format!("PUT /v1/datasets/{name}"), &[], "x").await.status, 200);
+    }
+    let names = async |query| {
+        let listed = ask(&server, &format!("GET /v1/datasets{query}"), &[], "").await.json();
+        json!(Vec::from_iter(listed["datasets"].as_array().unwrap().iter().map(|it| &it["name"])))
+    };
+    assert_eq!(names("?prefix=a/").await, json!(["a/", "a/1", "a/2"]));
+    for query in ["", "?prefix="] {
+        assert_eq!(ask(&server, &format!("DELETE /v1/datasets{query}"), &[], "").await.status, 400);
+    }
+    for (prefix, count) in [("a/", 3), ("a/", 0), (".", 0)] {
+        let answer = ask(&server, &format!("DELETE /v1/datasets?prefix={prefix}"), &[], "").await;
+        assert_eq!(answer.json()["count"], count);
+    }
+    assert_eq!(names("").await, json!([".run/0123456789abcdef/input", "b"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Programs that embed a node or connect to one.
 
+mod codes;
 mod embedding;
 mod leave_on_signal;
 mod mirrors_and_collections;

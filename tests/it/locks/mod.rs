@@ -9,5 +9,6 @@ mod lab {
     mod contention;
     mod freeing;
     mod holders;
+    mod leftovers;
     mod lock_command;
 }

@@ -137,6 +137,7 @@ async fn a_newer_format_is_refused_and_nothing_is_changed() {
     let newer = fs::read_to_string(&format).unwrap().replace("format 1", "format 99");
     fs::write(&format, &newer).unwrap();
     let refused = on(&machine).data_dir(&dir).start().await.unwrap_err().to_string();
-    assert!(refused.contains("has format 99, this version of Roundtable knows 7"), "{refused}");
+    let expected = format!("has format 99, this version of Roundtable knows {}", roundtable::Level::LATEST);
+    assert!(refused.contains(&expected), "{refused}");
     assert_eq!(fs::read_to_string(&format).unwrap(), newer);
 }

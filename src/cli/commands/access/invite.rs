@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Mutex;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{ArgMatches, Args};
@@ -17,19 +17,17 @@ use crate::output::render::{Output, note};
 use roundtable_client::Invitation;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::health::missing::{advice, without_majority};
-use roundtable_client::invite::MAX_INVITATIONS;
+use roundtable_client::invite::{MAX_INVITATIONS, remote_addresses};
 use roundtable_client::layout::Layout;
 use roundtable_client::report::units;
-use roundtable_client::report::view::{missing_text, plain_address};
+use roundtable_client::report::view::missing_text;
 use roundtable_core::id::NodeId;
 use roundtable_core::member::MemberState;
-use roundtable_core::multiaddr::is_loopback;
+use roundtable_core::sync::lock;
 use roundtable_net::Ticket;
 use roundtable_net::future::{ALL_AT_ONCE, join_all};
 use roundtable_wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
-/// Addresses that are shown beside a code.
-const MAX_SHOWN: usize = 3;
 /// The node closes an invitation 15 s after the last request for news has ended, which waits for 5 s.
 const KEEP_RUNNING: &str = "keep this command running: unused codes expire when it exits";
 const INTERRUPTED: &str = "interrupted: the unused codes expire within 20 s. For a new code, run `roundtable invite` \
@@ -50,7 +48,7 @@ On the other machine, type the code that this command shows:
 
 A code is valid for one machine and for ten minutes, and only while this command runs. If somebody tries a wrong code, \
 the code is no longer valid, and this command shows a new one. If the other machine is in another network, or the code \
-alone doesn't work, also give the address that this command shows: --join 192.168.1.7:7400. Only the node at that \
+alone doesn't work, use the long form that this command shows: 4-violin-harbor@192.168.1.7:7400. Only the node at that \
 address knows the code. Without --server, that node is this machine's service, or else the local node with the lowest \
 port on the network. Both machines show the same two words at the end; if they differ, somebody else has used the \
 code.
@@ -92,7 +90,7 @@ impl Command for Invite {
         {
             note(&output.warning(&warning));
         }
-        let shown = AtomicUsize::new(0);
+        let shown = Mutex::default();
         let invite = async |_| {
             let issued = self.terms.issue(&session.client).await?;
             let ticket = issued.as_ref().map_or_else(|| ticket.clone(), Ticket::to_string);
@@ -173,8 +171,8 @@ struct Usage<'a> {
     /// They let nodes in, and not only clients.
     for_nodes: bool,
     count: usize,
-    /// How many were shown so far.
-    shown: &'a AtomicUsize,
+    /// The codes that were shown so far.
+    shown: &'a Mutex<Vec<String>>,
 }
 
 /// Shows what becomes of an invitation, until it ends.
@@ -227,19 +225,17 @@ fn show(
     usage: Usage<'_>,
     output: Output,
 ) -> io::Result<()> {
-    // Somebody else may answer for this machine, unless the other one knows the address.
-    let otherwise = match addresses {
-        [] => format!("{KEEP_RUNNING}\n"),
-        known => {
-            let known = known.join(" or ");
-            format!(
-                "{KEEP_RUNNING}\nif it isn't let in, also give this node's address, and no other's: --join {known} \
-                 (`login`: --server)\n"
-            )
-        }
-    };
     let Usage { for_nodes, count, shown } = usage;
-    let is_last = wrong_from.is_none() && shown.fetch_add(1, Ordering::Relaxed) + 1 == count;
+    // All first codes are explained together, and one that replaces a guessed one by itself.
+    let codes = if wrong_from.is_some() {
+        vec![code.to_owned()]
+    } else {
+        let mut shown = lock(shown);
+        shown.push(code.to_owned());
+        shown.clone()
+    };
+    let is_last = codes.len() == count;
+    let otherwise = format!("{KEEP_RUNNING}\n{}", long_forms(&codes, addresses));
     let commands = if for_nodes {
         "`roundtable up --join CODE` or `roundtable login CODE`"
     } else {
@@ -268,11 +264,16 @@ fn show(
     )
 }
 
-/// The addresses in a ticket that other machines can reach.
-fn remote_addresses(ticket: &str) -> Vec<String> {
-    let addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
-    let remote = addresses.iter().filter(|address| !is_loopback(address));
-    remote.take(MAX_SHOWN).map(|address| plain_address(address)).collect()
+/// The codes with each address. They need no multicast, and nobody else can answer for this machine.
+fn long_forms(codes: &[String], addresses: &[String]) -> String {
+    let forms =
+        addresses.iter().flat_map(|address| codes.iter().map(move |code| format!("  {code}@{address}\n")));
+    let forms: String = forms.collect();
+    if forms.is_empty() {
+        forms
+    } else {
+        format!("\nwithout multicast, or if a machine isn't let in, use the long form:\n{forms}")
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::commands::{Command, access};
 use crate::connect::Target;
 use crate::connect::cause::fix_for;
-use crate::connect::choice::{Choice, Source};
+use crate::connect::choice::Source;
 use crate::connect::code::{has_code, mistyped, redeemed};
 use crate::connect::current::Arrival;
 use crate::connect::known::{Known, Swarm, marked_id};
@@ -39,7 +39,7 @@ Examples:
 Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
 becomes the current swarm. If the current swarm has a service, a running node or data on this machine, `login` fails \
 unless you give --switch or --save-only. If the \
-inviting machine is in another network, also give the address that `invite` shows: --server 192.168.1.7:7400.")]
+inviting machine is in another network, use the long form that `invite` shows: 4-violin-harbor@192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,
@@ -112,30 +112,28 @@ fn check_switch(swarm: Option<SwarmId>, target: &Target) -> Result<(), Failure> 
     Err(Failure::new(Code::Usage, message))
 }
 
-/// Lets the next commands use a swarm, which `save` makes the current one. Takes that back if variables would lead them to
+/// Lets the next commands use a swarm, which `save` makes the current one. Changes nothing if variables would lead them to
 /// another swarm.
 fn switch_to(
     swarm: &Swarm,
     target: &Target,
     save: impl FnOnce(&Known) -> std::io::Result<()>,
 ) -> Result<String, Failure> {
-    let known = target.known();
-    save(&known).and_then(|()| inherited::note_own_login(&swarm.name, swarm.id)).map_err(not_saved)?;
-    let is_other = |choice: &Choice| match (choice.reached(), swarm.id) {
-        (Some(reached), Some(id)) => reached != id,
-        _ => choice.name != swarm.name,
-    };
-    // Without any choice, the next command fails, which is safe.
-    let Some(choice) = target.without_options().choose().ok().map(|it| it.0).filter(is_other) else {
-        return Ok(format!("commands use the swarm {} from now on", swarm.described()));
-    };
-    known.take_back().map_err(not_saved)?;
-    let message = format!(
-        "not switched: ROUNDTABLE_SWARM or ROUNDTABLE_SERVER leads commands to the swarm `{}`. Unset both, and run {}.",
-        choice.name,
-        known.how_to_use(swarm)
-    );
-    Err(Failure::new(Code::Usage, message))
+    if let Some(other) = target.overriding(swarm) {
+        let message = format!(
+            "not switched: ROUNDTABLE_SWARM or ROUNDTABLE_SERVER leads commands to the swarm `{other}`. Unset both, and \
+             run {}.",
+            target.known().how_to_use(swarm)
+        );
+        return Err(Failure::new(Code::Usage, message));
+    }
+    if let Some(login) = &swarm.login {
+        logins()?.make_current(login).map_err(not_saved)?;
+    }
+    save(&target.known())
+        .and_then(|()| inherited::note_own_login(&swarm.name, swarm.id))
+        .map_err(not_saved)?;
+    Ok(format!("commands use the swarm {} from now on", swarm.described()))
 }
 
 /// The entry of a login that has just been saved.
@@ -158,9 +156,11 @@ fn save(ticket: &Ticket, target: &Target) -> Result<String, Failure> {
 /// Saves a login, and switches to it. `is_chosen`: as with `login --use`. Returns what to tell the user.
 fn remember(ticket: &Ticket, is_chosen: bool, target: &Target) -> Result<String, Failure> {
     target.known().pin();
-    logins()?.make_current(ticket).map_err(not_saved)?;
+    // The code is used up, so the login stays even if the switch fails.
+    logins()?.set_aside(ticket).map_err(not_saved)?;
     let ours = &entry_of(ticket, &target.known())?;
     switch_to(ours, target, |known| {
+        let ours = ticket.swarm.and_then(|id| known.with_id(id)).unwrap_or(ours);
         if is_chosen { known.choose(ours) } else { known.arrive(ours, Arrival::Request).map(drop) }
     })
 }
@@ -169,9 +169,6 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
     let unknown =
         || format!("no swarm here has the name or id `{text}`. `roundtable login` lists the known swarms.");
     let swarm = named(target.known().swarms, text, unknown)?;
-    if let Some(login) = &swarm.login {
-        logins()?.make_current(login).map_err(not_saved)?;
-    }
     let text = switch_to(&swarm, target, |known| known.choose(&swarm))?;
     let id = swarm.id.map_or_default(|id| id.to_string());
     Ok(output.answer(|| text, || EventJson::LoggedIn { name: &swarm.name, swarm: id }.json())?)

@@ -48,6 +48,7 @@ impl Command for Verify {
         let nodes: Vec<_> = view.holders().map(|member| member.node).collect();
         let census = Census::of_all(&session.client, &nodes, Evidence::Read, BLOCKS_LIMIT).await;
         let flawed = census.as_ref().map_or(&[][..], |census| &census.flawed);
+        let checked = census.as_ref().map_or(0, |census| census.copies.len());
         let differing = differences.count();
         let equal = (view.partitions as usize).saturating_sub(differing + open.len());
         output.answer(
@@ -58,11 +59,12 @@ impl Command for Verify {
                 };
                 let cure = (differing > 0).then(|| CURE.to_owned());
                 let lines = [summary].into_iter().chain(differences.lines()).chain(cure);
+                let lines = lines.chain([format!("checked {}", counted(checked, "dataset"))]);
                 lines.chain(flawed.iter().map(copies::describe)).collect::<Vec<_>>().join("\n")
             },
             || {
                 let datasets: Vec<_> = flawed.iter().map(copies::json).collect();
-                differences.beside(json!({"equal": equal, "not_compared": open, "flawed_datasets": datasets}))
+                differences.beside(json!({"equal": equal, "not_compared": open, "checked_datasets": checked, "flawed_datasets": datasets}))
             },
         )?;
         if differing > 0 {

@@ -1,5 +1,6 @@
 //! Copies records between the swarm and files or pipes.
 
+use std::borrow::Cow;
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::pin::pin;
@@ -30,13 +31,14 @@ use roundtable_wire::BlockRefusal;
 /// Bytes read from a file at once.
 const READ_BYTES: usize = 256 * 1024;
 
-/// Writes an input to a dataset. An interrupt publishes nothing.
+/// Writes an input to a dataset, and shows each piece to `look`. An interrupt publishes nothing.
 pub(crate) async fn upload(
     mut writer: DatasetWriter,
     input: InputFile,
+    look: impl FnMut(&[u8]),
 ) -> Result<(Version, DatasetSummary), Failure> {
     let bar = copying(input.length());
-    let copied = interruptible(copy_in(input, &mut writer, &bar)).await.flatten();
+    let copied = interruptible(copy_in(input, &mut writer, look, &bar)).await.flatten();
     let published = publish(writer, copied).await;
     bar.finish_and_clear();
     published.map(|((), published)| published)
@@ -125,7 +127,12 @@ pub(crate) async fn deliver(
     to.finish(copied).await
 }
 
-async fn copy_in(mut input: InputFile, writer: &mut DatasetWriter, bar: &ProgressBar) -> Result<(), Failure> {
+async fn copy_in(
+    mut input: InputFile,
+    writer: &mut DatasetWriter,
+    mut look: impl FnMut(&[u8]),
+    bar: &ProgressBar,
+) -> Result<(), Failure> {
     let unreadable = |error| Failure::other(format!("not written: the input cannot be read: {error}"));
     let mut buffer = vec![0; READ_BYTES];
     loop {
@@ -135,6 +142,7 @@ async fn copy_in(mut input: InputFile, writer: &mut DatasetWriter, bar: &Progres
         if count == 0 {
             return Ok(());
         }
+        look(&buffer[..count]);
         writer.write(&buffer[..count]).await?;
         bar.inc(count as u64);
     }
@@ -165,7 +173,12 @@ async fn copy_out(
             let wrong = || Failure::other("the result has a record that the input had not: it was discarded");
             block = restorer.block(&block).ok_or_else(wrong)?.into();
         }
-        to.write(&encoder.encode(&block)?).await?;
+        match (&mut *to, encoder.encode(&block)?) {
+            (Destination::File(file), Cow::Borrowed(bytes)) => {
+                file.write_block(block.slice_ref(bytes)).await?;
+            }
+            (to, encoded) => to.write(&encoded).await?,
+        }
         summary.bytes += block.len() as u64;
     }
     to.write(&encoder.finish()?).await?;
@@ -176,13 +189,24 @@ async fn copy_out(
     Ok(summary)
 }
 
-/// The size of a dataset, with its records if it has any.
-pub(super) fn size_text(summary: &DatasetSummary) -> String {
-    let bytes = units::bytes(summary.bytes);
-    if summary.format == Format::Bytes {
-        bytes
-    } else {
-        format!("{}, {bytes}", counted(summary.records, "record"))
+/// Whether some data is text. Its first piece decides.
+#[derive(Debug, Default)]
+pub(super) struct Content {
+    is_binary: Option<bool>,
+}
+
+impl Content {
+    pub(super) fn look_at(&mut self, piece: &[u8]) {
+        self.is_binary.get_or_insert_with(|| piece.contains(&0));
+    }
+
+    /// The size of the dataset, with its records if they mean something. The lines of a binary file don't.
+    pub(super) fn size_text(&self, summary: &DatasetSummary) -> String {
+        let bytes = units::bytes(summary.bytes);
+        match (summary.format, self.is_binary) {
+            (Format::Bytes, _) | (Format::Lines, Some(true)) => bytes,
+            _ => format!("{}, {bytes}", counted(summary.records, "record")),
+        }
     }
 }
 
@@ -230,6 +254,10 @@ impl From<DatasetError> for Failure {
                 Code::NoQuorum,
                 "what was written before it is correct; `roundtable doctor` shows whether nodes are down or blocks are lost",
             ),
+            DatasetError::BlockStalled { .. } => (
+                Code::NoQuorum,
+                "what was written before it is correct; `roundtable members` shows whether that node's disk hangs",
+            ),
             DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
                 Code::Failed,
                 "not written; `dataset put --as bytes` stores any file; in a table, a quote at the beginning of a cell must be closed",
@@ -237,8 +265,12 @@ impl From<DatasetError> for Failure {
             _ => (Code::Failed, "not written"),
         };
         let mut failure = Self::new(code, format!("{error}: {advice}"));
-        failure.is_of_blocks =
-            matches!(error, DatasetError::NotKept { .. } | DatasetError::BlockMissing { .. });
+        failure.is_of_blocks = matches!(
+            error,
+            DatasetError::NotKept { .. }
+                | DatasetError::BlockMissing { .. }
+                | DatasetError::BlockStalled { .. }
+        );
         failure
     }
 }

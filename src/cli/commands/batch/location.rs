@@ -111,7 +111,7 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// The input with this name. Of a dataset and a file with one name, it is the file if the name has a slash.
+    /// The input with this name. A name that is both a dataset and a file is refused, unless it begins like a path.
     pub(crate) async fn find(client: &Client, typed: &OsStr) -> Result<Self, Failure> {
         if typed == "-" {
             return Ok(Self { location: Location::Pipe, stored: None, bytes: None });
@@ -129,13 +129,7 @@ impl Input {
         let shown = printable(typed_bytes);
         let is_file = file.as_ref().is_ok_and(|file| !file.is_dir());
         if is_file && dataset.is_some() {
-            let both = format!("`{shown}` is both a dataset and a file");
-            if has_slash(typed_bytes) {
-                note(&format!("{both}: reading the file; dataset:{shown} is the dataset"));
-                dataset = None;
-            } else {
-                note(&format!("{both}: reading the dataset; ./{shown} is the file"));
-            }
+            return Err(ambiguous(&shown, "is both a dataset and a file"));
         }
         match (dataset, file) {
             (Some((_, DatasetSummary { format: Format::Bytes, .. })), _) => {
@@ -172,6 +166,13 @@ impl Input {
     }
 }
 
+fn ambiguous(name: &str, what: &str) -> Failure {
+    let message = format!(
+        "nothing was done: `{name}` {what}. Write ./{name} for the file, or dataset:{name} for the dataset."
+    );
+    Failure::new(Code::Usage, message)
+}
+
 fn is_path(name: &[u8]) -> bool {
     let text = String::from_utf8_lossy(name);
     has_slash(name) && !matches!(Path::new(&*text).components().next(), Some(std::path::Component::Normal(_)))
@@ -184,14 +185,14 @@ fn has_slash(name: &[u8]) -> bool {
 
 /// Where the output goes: the same kind as the input. A name with a slash is a file, unless the input is a dataset with
 /// a slash and there is no such directory.
-pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Location {
+pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Result<Location, Failure> {
     let Some(output) = output.filter(|output| *output != "-") else {
-        return Location::Pipe;
+        return Ok(Location::Pipe);
     };
     let name = output.as_encoded_bytes();
     let file = Path::new(output);
     if let Some(name) = name.strip_prefix(DATASET) {
-        return Location::Dataset(name.to_vec());
+        return Ok(Location::Dataset(name.to_vec()));
     }
     let is_dataset = match input {
         Location::Dataset(input) if has_slash(name) => {
@@ -201,15 +202,18 @@ pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
         Location::File(_) | Location::Pipe => false,
     };
     if is_dataset && file.is_file() {
-        note(&format!("writing the dataset `{0}`; ./{0} is the file of that name", printable(name)));
+        return Err(ambiguous(
+            &printable(name),
+            "is a file, but the output for a dataset would be a dataset",
+        ));
     }
-    if is_dataset {
+    Ok(if is_dataset {
         Location::Dataset(name.to_vec())
     } else if is_stdout(file) {
         Location::Pipe
     } else {
         Location::File(file.into())
-    }
+    })
 }
 
 /// How records get to a job and back.
@@ -312,8 +316,8 @@ mod tests {
     #[test]
     fn the_output_is_what_the_input_is() {
         let (dataset, file) = (Location::Dataset(b"in".to_vec()), Location::File("in".into()));
-        let of = |output: &str, input: &Location| output_location(Some(OsStr::new(output)), input);
-        assert_eq!(output_location(None, &dataset), Location::Pipe);
+        let of = |output: &str, input: &Location| output_location(Some(OsStr::new(output)), input).unwrap();
+        assert_eq!(output_location(None, &dataset).unwrap(), Location::Pipe);
         assert_eq!(of("-", &file), Location::Pipe);
         assert_eq!(of("out", &dataset), Location::Dataset(b"out".to_vec()));
         assert_eq!(of("./out", &dataset), Location::File("./out".into()));
@@ -323,6 +327,7 @@ mod tests {
             Location::Dataset(b"logs/out".to_vec())
         );
         assert_eq!(of("dataset:a/b", &file), Location::Dataset(b"a/b".to_vec()));
+        assert_eq!(output_location(Some(OsStr::new("Cargo.toml")), &dataset).unwrap_err().code, Code::Usage);
         assert_eq!(of("out", &file), Location::File("out".into()));
         assert_eq!(of("out", &Location::Pipe), Location::File("out".into()));
     }

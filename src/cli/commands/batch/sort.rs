@@ -44,8 +44,8 @@ Examples:
   roundtable sort sales.csv --by city --by amount:nr
   roundtable sort orders.csv --by day:d
 
-INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. ./NAME is always \
-a file, and dataset:NAME a dataset. Lines are ordered as by Unix `sort` in the C locale. The input may be UTF-16 or \
+INPUT is a dataset or a file, and OUTPUT is of the same kind. If a name could be either, write ./NAME for the file, or \
+dataset:NAME for the dataset. Lines are ordered as by Unix `sort` in the C locale. The input may be UTF-16 or \
 gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz. If the swarm has only one \
 member, the command sorts from file to file locally, using a temporary file in {}.",
     roundtable_core::os::TEMPORARY_VARIABLE))]
@@ -105,7 +105,7 @@ impl Command for Sort {
         let to = output_location(
             self.output.as_deref(),
             inputs.first().map_or(&Location::Pipe, |it| &it.location),
-        );
+        )?;
         let reading = self.table.reading(&inputs, &self.by, true)?;
         let (order, converter) = self.plan(reading);
         let format = format_of_rows(reading, &inputs);

@@ -21,9 +21,12 @@ pub(crate) struct TableOptions {
     /// of the output; other programs and commands neither receive nor output them
     #[arg(long)]
     header: bool,
-    /// The first row of a table is data, even if it looks like a header
+    /// The first row of a table is data. A table needs this, --header, or a column's name
     #[arg(long, conflicts_with = "header")]
     no_header: bool,
+    /// Accept rows of a table that have more cells than the header, or than most rows
+    #[arg(long)]
+    ragged: bool,
     /// The decimal mark of a table's numbers, `.` or `,`; detected by default
     #[arg(long, value_name = "MARK", value_parser = parse_decimal)]
     decimal: Option<u8>,
@@ -69,8 +72,9 @@ impl TableOptions {
         let prefers_commas = self.kind.is_some()
             || inputs.iter().any(|input| input.stored == Some(Format::Csv))
             || by.is_empty();
-        let Self { separator, no_header: has_no_header, decimal, encoding, .. } = *self;
-        Ok(Reading { kind, separator, has_header, has_no_header, decimal, encoding, prefers_commas })
+        let Self { separator, ragged: is_ragged, decimal, encoding, .. } = *self;
+        let header = (has_header || self.no_header).then_some(has_header);
+        Ok(Reading { kind, separator, header, is_ragged, decimal, encoding, prefers_commas })
     }
 }
 

@@ -14,21 +14,19 @@ use rustyline::error::ReadlineError;
 use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::{
-    Cmd, CompletionType, Config, Context, Editor, Helper, Highlighter, KeyCode, KeyEvent, Modifiers,
-    Validator,
+    CompletionType, Config, Context, EditMode, Editor, Event, EventHandler, Helper, Highlighter, Validator,
 };
 use tokio::sync::mpsc;
 
+use super::keys::Keys;
 use super::line::{COMMANDS, rest_of_a_value};
 use super::screen::Screen;
-use crate::os;
+use crate::os::{self, Keyboard, TerminalGuard};
 use crate::output::render::write_line;
 use roundtable_core::text::Reader;
 
 /// Longest line from a pipe, in bytes; more than the largest value.
 const MAX_LINE_BYTES: usize = 2 * 1024 * 1024;
-/// How long after Esc the rest of a key's sequence may arrive.
-const ESCAPE_TIMEOUT_MS: u16 = 100;
 /// After an invalid byte, what comes without a pause of this length belongs to the same line or paste.
 const REST_OF_ENTRY: Duration = Duration::from_secs(1);
 
@@ -38,6 +36,7 @@ pub(super) struct Input {
     ask: mpsc::Sender<()>,
     is_asked: bool,
     lines: mpsc::Receiver<io::Result<String>>,
+    _terminal: Option<TerminalGuard>,
 }
 
 impl Input {
@@ -49,7 +48,7 @@ impl Input {
                 && read().transpose().is_some_and(|line| sender.blocking_send(line).is_ok())
             {}
         })?;
-        Ok(Self { ask, is_asked: false, lines })
+        Ok(Self { ask, is_asked: false, lines, _terminal: None })
     }
 
     /// The next line; `None` at the end. Cancelling it loses nothing.
@@ -85,11 +84,16 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
     let printer = editor.create_external_printer().ok();
     let is_plain = printer.is_none();
     let screen = printer.map_or(Ok(Screen::typed_at()), Screen::above)?;
+    let (mut keyboard, guard) = (!is_plain).then(Keyboard::open).transpose()?.unzip();
     // A terminal that marks what is pasted gives all its lines as one entry.
     let mut entered = VecDeque::new();
     let input = Input::spawn(move || {
         if entered.is_empty() {
-            let Some(entry) = read_entry(&mut editor, is_plain)? else { return Ok(None) };
+            let entry = match &mut keyboard {
+                Some(keyboard) => keyboard.feed(|| read_entry(&mut editor, false))?,
+                None => read_entry(&mut editor, true),
+            };
+            let Some(entry) = entry? else { return Ok(None) };
             // The parser refuses it as a whole. It may be a private key, so it stays out of the history.
             if rest_of_a_value(&entry).is_some() {
                 return Ok(Some(entry));
@@ -99,26 +103,22 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
             for line in &entered {
                 let _ = editor.add_history_entry(line.as_str());
             }
-            let _ = history.as_ref().map(|file| editor.save_history(file));
+            // Another chat may have added to the file meanwhile.
+            let _ = history.as_ref().map(|file| editor.append_history(file));
         }
         Ok(entered.pop_front())
     })?;
-    Ok((input, screen))
+    Ok((Input { _terminal: guard, ..input }, screen))
 }
 
-/// The editor shows no news while it waits for the second key of a sequence. So such a wait ends, or never begins.
 fn editor() -> Result<Editor<Prompt, DefaultHistory>, ReadlineError> {
     let config = Config::builder()
-        .keyseq_timeout(Some(ESCAPE_TIMEOUT_MS))
+        .edit_mode(EditMode::Vi)
         .completion_type(CompletionType::List)
         .completion_show_all_if_ambiguous(true);
     let mut editor = Editor::with_config(config.build())?;
     editor.set_helper(Some(Prompt::default()));
-    // The searches, the literal inserts, and the prefix of further commands.
-    for key in ['R', ']', 'V', 'Q', 'X'].map(KeyEvent::ctrl) {
-        editor.bind_sequence(key, Cmd::Noop);
-    }
-    editor.bind_sequence(KeyEvent(KeyCode::Char(']'), Modifiers::CTRL_ALT), Cmd::Noop);
+    editor.bind_sequence(Event::Any, EventHandler::Conditional(Box::new(Keys)));
     Ok(editor)
 }
 
@@ -194,7 +194,8 @@ fn completions(typed: &str) -> Vec<Pair> {
             None => (*usage, false),
         };
         name.starts_with(typed).then(|| Pair {
-            display: (*usage).to_owned(),
+            // A list that fills the window would wait at "--More--", where the editor shows no news.
+            display: name.to_owned(),
             replacement: if takes_words { format!("{name} ") } else { name.to_owned() },
         })
     });

@@ -137,7 +137,7 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("/history [N]", "show the last N messages; by default 100"),
     ("/room [NAME]", "enter another room"),
     ("/say TEXT", "send a message that looks like a command"),
-    ("/server ADDRESS", "connect to another node, by its address or ticket"),
+    ("/server ADDRESS", "connect to another node, by its address, ticket or code"),
     ("/nick NAME", "change your name"),
     ("/help", "show this list"),
     ("/quit", "leave"),

@@ -7,6 +7,7 @@
 mod clock;
 mod editor;
 mod held;
+mod keys;
 mod line;
 mod members;
 mod people;
@@ -19,6 +20,7 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use clap::Args;
+use futures::future::OptionFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use rand::RngExt as _;
 use tokio::sync::watch;
@@ -27,7 +29,11 @@ use tokio::task::JoinSet;
 use crate::commands::inspect::ring::ring_text;
 use crate::commands::inspect::r#where::{self, locate};
 use crate::commands::{Guide, locks};
+use crate::connect::code::{has_code, redeemed};
+use crate::connect::search::Guest;
 use crate::connect::{Client, Session, Target, connect};
+use crate::options::given::given;
+use crate::os::TerminalGuard;
 use crate::output::advice::aimed;
 use crate::output::entry::{not_found, pattern_hint, readable};
 use crate::output::exit::{Code, Failure};
@@ -38,23 +44,28 @@ use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
 use room::{Heard, Listener, PRESENCE_EVERY, Room};
 use roundtable_client::internal::ListOptions;
+use roundtable_client::invite;
 use roundtable_client::layout::Layout;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::alive;
 use roundtable_client::{Error, Outcome};
+use roundtable_core::hidden::Hidden;
 use roundtable_core::id::Version;
 use roundtable_net::future::boxed;
 use screen::Screen;
 use watches::Watches;
 
+const NICK_VARIABLE: &str = "ROUNDTABLE_NICK";
 /// Delay before a listener retries after an error.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long a room waits for a quorum: longer than a failover after a power loss.
 const QUORUM_WAIT: Duration = Duration::from_secs(4);
 /// The end of a chat waits for the swarm for `--timeout` divided by this: by default longer than a failover.
 const END_SHARE: u32 = 2;
+/// The exit code that a shell has for SIGTERM.
+const TERMINATED: u8 = 143;
 /// Maximum number of keys or locks in one answer.
 const MAX_SHOWN: usize = 100;
 
@@ -64,12 +75,17 @@ const MAX_SHOWN: usize = 100;
 Plain text is a message to the room; /help lists the commands. From a pipe, each line is a message or a command:
   printf 'hello\\n/put greeting hello\\n' | roundtable chat bot
 
+On a machine without a node or a login, give a code from `roundtable invite`. It is good for this one chat:
+  roundtable chat ann 4-violin-harbor@192.168.1.7:7400
+
 From a pipe, /lock waits up to --timeout. If a line fails, the chat continues, and later exits with the code of the \
 first line that failed.")]
 pub(crate) struct Chat {
     /// Your name; by default your login name
-    #[arg(env = "ROUNDTABLE_NICK", hide_env_values = true, value_parser = check_name)]
+    #[arg(env = NICK_VARIABLE, hide_env_values = true, value_parser = nick_or_code)]
     nick: Option<String>,
+    /// A code from `roundtable invite`
+    code: Option<Hidden<String>>,
     /// The room
     #[arg(long, default_value = "lobby", value_parser = check_name)]
     room: String,
@@ -77,10 +93,33 @@ pub(crate) struct Chat {
 
 impl Guide for Chat {
     async fn run(self, definition: clap::Command, target: &Target, output: Output) -> Result<(), Failure> {
-        let nick = self.nick.unwrap_or_else(user_name);
+        // A code must not become a name, which the whole room would see.
+        let (nick, code) = match self.nick {
+            Some(word) if invite::Code::is_certain(&word) => {
+                let nick = self.code.map(|Hidden(nick)| nick).or_else(|| std::env::var(NICK_VARIABLE).ok());
+                let nick = nick.as_deref().map(check_name).transpose();
+                (nick.map_err(|error| Failure::new(Code::Usage, error))?, Some(Hidden(word)))
+            }
+            Some(word) if invite::Code::is_likely(&word) => {
+                let message = "the chat was not started: that name looks like a mistyped code. If it is a code, read it \
+                               again where `roundtable invite` shows it. If it is your name, start with another, and \
+                               change it with /nick.";
+                return Err(Failure::new(Code::Usage, message));
+            }
+            nick => (nick, self.code),
+        };
+        if code.as_ref().is_some_and(|code| !invite::Code::looks_like(&code.0)) {
+            let message =
+                "after your name, give only a code from `roundtable invite`, such as 4-violin-harbor";
+            return Err(Failure::new(Code::Usage, message));
+        }
+        let nick = nick.unwrap_or_else(user_name);
+        let target = &admitted(target, code).await?;
         let from = rand::rng().random();
         let session = connect(target).await?;
-        let (mut input, screen) = if io::stdin().is_terminal() && output.terminal {
+        let is_terminal = io::stdin().is_terminal() && output.terminal;
+        let terminated = OptionFuture::from(is_terminal.then(TerminalGuard::terminated).transpose()?);
+        let (mut input, screen) = if is_terminal {
             editor::from_terminal().map_err(|error| Failure::other(format!("the terminal: {error}")))?
         } else {
             (editor::from_pipe()?, Screen::plain())
@@ -88,10 +127,28 @@ impl Guide for Chat {
         let setting = Setting { target: target.clone(), output, screen, room: self.room, nick, from };
         let mut talk = Talk::enter(setting, session).await?;
         let commands: Vec<&str> = definition.get_subcommands().map(clap::Command::get_name).collect();
-        let ended = talk.follow(&mut input, &commands).await;
+        let ended = tokio::select! {
+            ended = talk.follow(&mut input, &commands) => ended,
+            Some(()) = terminated => Err(Failure::new(Code::Command(TERMINATED), "interrupted")),
+        };
+        drop(input);
         talk.end().await;
         ended
     }
+}
+
+fn nick_or_code(word: &str) -> Result<String, String> {
+    if invite::Code::is_certain(word) { Ok(word.to_owned()) } else { check_name(word) }
+}
+
+/// The target with a ticket in place of a code, which may be among its servers too.
+async fn admitted(target: &Target, code: Option<Hidden<String>>) -> Result<Target, Failure> {
+    let typed = [code.as_slice(), &target.server].concat();
+    // Without a code, files are left to the connection: a pipe can be read only once.
+    if !has_code(&typed) {
+        return Ok(target.clone());
+    }
+    Ok(target.at(redeemed(given(&typed)?, Guest::Login).await?.swap_remove(0).0))
 }
 
 /// Settings that stay the same when the user connects to another node.
@@ -314,7 +371,7 @@ impl Talk {
             ChatInput::Room { name } => return self.go_to(name).await,
             ChatInput::Where { key } => {
                 let view = client.view().await?;
-                r#where::text(&locate(key.as_bytes(), &view, &Layout::look(client, &view).await)?, &view)
+                r#where::text(&locate(client, key.as_bytes(), &view).await?, &view)
             }
             ChatInput::Lock { name } => {
                 self.held.lock(client, name, &self.setting.nick, self.setting.target.timeout).await?
@@ -373,7 +430,7 @@ impl Talk {
     /// Connects to another node; keeps the current connection if that node does not answer.
     async fn connect_to(&mut self, address: String) -> Result<(), Failure> {
         let mut setting = self.setting.clone();
-        setting.target = setting.target.at(address);
+        setting.target = admitted(&setting.target.at(address), None).await?;
         let session = connect(&setting.target).await?;
         let there = Self::enter(setting, session).await?;
         let mut before = std::mem::replace(self, there);

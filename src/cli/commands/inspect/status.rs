@@ -18,6 +18,7 @@ use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::ready::{Unready, readiness, status_after_elections};
 use roundtable_client::health::rivals::{diagnose, objection};
+use roundtable_client::health::space::{DatasetSpace, space_text};
 use roundtable_client::health::{Gathered, HealthReport, HealthScope};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
@@ -25,7 +26,7 @@ use roundtable_client::report::view::{memory_text, missing_json, missing_text, n
 use roundtable_client::report::{names, rivals, units};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
+use roundtable_wire::{BlockSpace, MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
 #[derive(Debug, Args)]
@@ -76,15 +77,17 @@ pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer
     let view = if has_swarm { client.view_of(status.node).await.ok() } else { None };
     let Some(view) = view else {
         let problems = Problem::of_rivals(&diagnosis, None);
-        let text = status_text(status, &served, &[], false) + &problems_text(&problems);
+        let text = status_text(status, &served, &[], false, None) + &problems_text(&problems);
         let mut json = rivals::beside(&diagnosis, status_json(status, served.is_ok(), &[], false));
         json["problems"] = json!(problems);
+        json["dataset_space"] = Value::Null;
         return StatusAnswer { text, json, served };
     };
     let known = Gathered { diagnosis: Some(diagnosis), ..Gathered::default() };
-    let (checkup, load, delay) = tokio::join!(
+    let (checkup, load, space, delay) = tokio::join!(
         HealthReport::complete(client, view, HealthScope::Status, known),
         LoadReport::look(client, status.node),
+        DatasetSpace::look(client, [status.node]),
         lock_delay::left(client)
     );
     let members = &checkup.view.members;
@@ -96,7 +99,7 @@ pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer
     let locks = delay.map(|left| format!("WARNING: {}\n{}\n", lock_delay::text(left), lock_delay::CURE));
     let text = format!(
         "{}{}{}{}\n{}{advice}{}",
-        status_text(status, &served, members, disk_hangs),
+        status_text(status, &served, members, disk_hangs, space.of(status.node)),
         problems_text(&checkup.problems()),
         load.warning(),
         load.memory_warning(&status.memory),
@@ -104,6 +107,7 @@ pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer
         health.text()
     );
     let mut json = status_json(status, served.is_ok(), members, disk_hangs);
+    json["dataset_space"] = json!(space.of(status.node));
     json["lock_delay_seconds"] = delay.unwrap_or_default().as_secs_f64().into();
     StatusAnswer { text, json: load.beside(checkup.beside(json)), served }
 }
@@ -255,6 +259,7 @@ fn status_text(
     served: &Result<(), Failure>,
     members: &[MemberView],
     disk_hangs: bool,
+    space: Option<BlockSpace>,
 ) -> String {
     let totals = totals(status);
     let serving = match served {
@@ -299,6 +304,7 @@ fn status_text(
                 |disk| storage_text(disk, disk_hangs),
             ),
         ),
+        ("datasets", space.map_or_else(|| "unknown".to_owned(), space_text)),
         ("memory", memory_text(&status.memory)),
         ("up", units::duration(Duration::from_millis(status.uptime_ms))),
         ("version", status.version.clone()),
@@ -422,11 +428,14 @@ mod tests {
         assert_eq!(verdict(&status).expect_err("no swarm").code, Code::Unreachable);
         status.state = SwarmState::Created { swarm: SwarmId(7), partitions: 64 };
         assert_eq!(verdict(&status), Ok(()));
-        let text = status_text(&status, &verdict(&status), &[], false);
+        let text = status_text(&status, &verdict(&status), &[], false, None);
         assert!(text.contains("serving") && text.contains("memory only"), "{text}");
         status.replicas.push(PartitionStatus { keys: 3, ..replica(0, &[1, 2], (9, 1)) });
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
-        assert!(status_text(&status, &verdict(&status), &[], false).contains("1 of 1 replica has no quorum"));
+        assert!(
+            status_text(&status, &verdict(&status), &[], false, None)
+                .contains("1 of 1 replica has no quorum")
+        );
         assert_eq!(status_json(&status, false, &[], false)["keys"], 3);
     }
 
@@ -455,7 +464,7 @@ mod tests {
         members[0].since_ms = Some(182_000);
         members[1].state = MemberState::Dead;
         members[1].since_ms = None;
-        let text = status_text(&status, &verdict(&status), &members, false);
+        let text = status_text(&status, &verdict(&status), &members, false, None);
         let line = |start: &str| text.lines().find(|line| line.trim_start().starts_with(start)).expect(start);
         let both = line("partitions 0-2:");
         assert!(both.contains(&format!("{} at 10.0.0.2:7400 (down for 3m 2s)", name(node(2)))), "{both}");
@@ -476,7 +485,7 @@ mod tests {
 
         status.replicas.clear();
         status.storage = None;
-        let text = status_text(&status, &verdict(&status), &members, false);
+        let text = status_text(&status, &verdict(&status), &members, false, None);
         assert!(!text.contains("without quorum:"), "{text}");
         assert_eq!(status_json(&status, false, &members, false)["storage"], Value::Null);
     }

@@ -5,15 +5,13 @@ use serde_json::json;
 
 use super::holding::Holding;
 use crate::commands::Command;
-use crate::connect::{Client, Target, connect};
-use crate::local::signals::interruptible;
+use crate::connect::deletion::with_progress;
+use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::entry::{not_found, note_if_pattern};
-use crate::output::exit::{Code, Failure};
-use crate::output::progress::counting;
+use crate::output::exit::Failure;
 use crate::output::render::Output;
 use roundtable_client::report::plural::counted;
-use roundtable_client::{BulkError, Error};
 use roundtable_core::id::{FencingToken, Version};
 
 /// Remove a key
@@ -46,7 +44,10 @@ impl Command for Del {
         let client = &session.client;
         let key = self.key.0;
         if self.prefix {
-            let count = delete_all(client, key.clone()).await?;
+            let count = with_progress("key", async |progress| {
+                client.internal().delete_prefix_telling(key.clone(), progress).await
+            })
+            .await?;
             if count == 0 {
                 note_if_pattern(&key);
             }
@@ -71,29 +72,6 @@ impl Command for Del {
         output.answer(|| "deleted".to_owned(), || json!({"deleted": true}))?;
         Ok(())
     }
-}
-
-/// Returns how many keys it removed.
-async fn delete_all(client: &Client, prefix: Vec<u8>) -> Result<u64, Failure> {
-    let bar = counting("deleted", None);
-    let deleted =
-        interruptible(client.internal().delete_prefix_telling(prefix, &|count| bar.set_position(count)))
-            .await;
-    let deleted = deleted.map_err(|Failure { code, message, .. }| {
-        let done = counted(bar.position(), "key");
-        let message =
-            format!("{message} after deleting at least {done}. To delete the rest, run the command again.");
-        Failure::new(code, message).partly()
-    })?;
-    deleted.map_err(|BulkError { done, cause, .. }| {
-        let failure = match cause {
-            Error::Unknown => {
-                Failure::new(Code::Unknown, format!("{cause}: more keys may be gone. Run the command again."))
-            }
-            cause => cause.into(),
-        };
-        failure.after(done, &format!("deleting {}", counted(done, "key")))
-    })
 }
 
 #[cfg(test)]

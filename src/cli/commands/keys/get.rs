@@ -39,7 +39,7 @@ impl Command for Get {
             failure => failure,
         })?;
         let entry = entry.ok_or_else(|| not_found(&key))?;
-        let entry = whole(&client, &key.clone().into(), entry).await?.ok_or_else(|| not_found(&key))?;
+        let entry = whole(&client, &key, entry).await?.ok_or_else(|| not_found(&key))?;
         if output.json() {
             output.json_line(&entry_json(&key, &entry))?;
         } else {

@@ -13,7 +13,7 @@ use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::entry::{entry_json, entry_line, note_if_pattern};
 use crate::output::exit::Failure;
-use crate::output::listing::{ListingSpool, naming_live};
+use crate::output::listing::naming_live;
 use crate::output::render::{Output, printable};
 use roundtable_client::internal::{ListOptions, Wanted};
 use roundtable_client::report::json::NamedBytes;
@@ -104,15 +104,9 @@ impl Scan {
             let options = ListOptions { limit, names_only: wanted.names_only, ..ListOptions::default() };
             client.internal().list_keys(self.prefix(), options).err_into().boxed()
         } else {
-            let listing = client
-                .internal()
-                .of_all_kinds()
-                .internal()
-                .list_at_one_moment(&wanted, ListingSpool::default)
-                .await;
-            stream::iter(listing.map_err(naming_live)?)
-                .map_ok(|(key, entry)| (key.name, entry.into()))
-                .boxed()
+            let listing =
+                client.internal().list_spooled(&wanted).await.map_err(|it| naming_live(it.into()))?;
+            stream::iter(listing).map_ok(|(key, entry)| (key.name, entry.into())).err_into().boxed()
         };
         if wanted.separator.is_none() {
             return Ok(entries.take(limit).boxed());

@@ -1,7 +1,7 @@
 //! `subscribe`: prints the messages of channels, or runs a command for each.
 
 use std::ffi::OsString;
-use std::io::{Seek as _, Write as _};
+use std::io::Write as _;
 use std::num::NonZeroUsize;
 
 use clap::{ArgMatches, Args};
@@ -16,7 +16,7 @@ use crate::os::words::ON_COMMANDS;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::output::spool::{spool, unwritten};
-use crate::supervisor::{HookRun, HookRuns, run_hook};
+use crate::supervisor::{Hook, HookRun, HookRuns, run_hook};
 use roundtable_client::report::json::with_bytes;
 use roundtable_client::{KeyError, KeyErrorKind, Message};
 
@@ -32,7 +32,7 @@ Prints channel and message, separated by a tab. Stop it with Ctrl-C or --count. 
 a node fails; `watch` never misses the latest state of a key.
 
 A command runs once for each message, one run at a time. Its standard input has the message, and ROUNDTABLE_CHANNEL \
-the channel. If it fails, the subscription continues. With --count 1, the exit code is that of the \
+the channel. If it fails, the subscription continues with the next message. With --count 1, the exit code is that of the \
 command.{ON_COMMANDS}"))]
 pub(crate) struct Subscribe {
     /// The channels
@@ -84,7 +84,13 @@ impl Command for Subscribe {
         if !command.is_empty() {
             let (sender, queue) = mpsc::channel(1);
             let follow = prepare_runs(&mut messages, sender);
-            return run_hook(command, most, output, follow, Runs { queue, first: None }).await;
+            return run_hook(
+                Hook { words: command, most, retries: false },
+                output,
+                follow,
+                Runs { queue, first: None },
+            )
+            .await;
         }
         for _ in 0..most {
             let Some(Message { channel, payload, .. }) = next(&mut messages).await? else { break };
@@ -117,7 +123,6 @@ async fn prepare_runs(messages: &mut impl Messages, runs: mpsc::Sender<HookRun>)
     while let Some(Message { channel, payload, .. }) = next(messages).await? {
         let mut file = spool()?;
         file.write_all(&payload).map_err(|error| unwritten(&error))?;
-        file.rewind()?;
         let channel = printable(&channel);
         let cause = format!("a message on `{channel}`");
         if runs

@@ -18,7 +18,10 @@ Example:
   roundtable elect scheduler -- ./scheduler
 
 Start it on several machines: one runs the command, and the others wait to take over. The command's variables and the \
-exit codes are the same as for `roundtable lock`.{ON_COMMANDS}"))]
+exit codes are the same as for `roundtable lock`.
+
+The command must stay in the foreground. When it exits, `elect` stops whatever it has left running, and then exits \
+with 1 instead of 0.{ON_COMMANDS}"))]
 pub(crate) struct Elect {
     /// The election's name
     #[arg(value_name = "ELECTION")]
@@ -28,7 +31,8 @@ pub(crate) struct Elect {
 }
 
 impl Command for Elect {
-    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+        self.hold.ends_leftovers = true;
         // An election is the lock of its name.
         self.hold.run(&self.name.0, LockMode::Exclusive, target, output).await
     }

@@ -39,6 +39,9 @@ pub(crate) struct Hold {
     /// The command and its arguments
     #[arg(value_name = "COMMAND", last = true, required = true)]
     pub(crate) command: Vec<OsString>,
+    /// Whether the processes that the command leaves running are ended before the release.
+    #[arg(skip)]
+    pub(super) ends_leftovers: bool,
 }
 
 impl Hold {
@@ -154,12 +157,21 @@ impl Hold {
         let mut command = Launch { words: self.command.clone(), has_input: true, lease, grace, output }
             .start(Some(guard), &[])
             .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
-        loop {
+        if self.ends_leftovers {
+            command.end_leftovers();
+        }
+        let status = loop {
             tokio::select! {
                 biased;
                 signal = signals.next() => command.signal(signal),
-                status = command.wait() => return passed_on(status?),
+                status = command.wait() => break status?,
             }
+        };
+        match command.leftovers() {
+            Some(message) => {
+                Err(Failure::new(passed_on(status).err().map_or(Code::Failed, |it| it.code), message))
+            }
+            None => passed_on(status),
         }
     }
 }

@@ -34,7 +34,8 @@ Examples:
 Each shard's command runs on one machine at a time, with the shard's number, from 0, in ROUNDTABLE_SHARD, and its \
 fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the new owner's command \
 starts after the old one has exited. A command that exits on its own is restarted after a delay; if it keeps failing, \
-another machine gets its shard for a while. Ctrl-C and SIGTERM hand all shards over; a second signal stops their \
+another machine gets its shard for a while. A command that leaves processes running has failed, and those are \
+stopped. Ctrl-C and SIGTERM hand all shards over; a second signal stops their \
 commands immediately.{ON_COMMANDS}"))]
 pub(crate) struct Shards {
     /// The name of the pool of machines
@@ -167,18 +168,22 @@ impl Commands {
         let cancelled = cancelled.clone();
         let command = async move {
             let mut command = this.launch.start(Some(&lock), &[("ROUNDTABLE_SHARD", &number.to_string())])?;
+            command.end_leftovers();
             let ended = cancelled.run_until_cancelled(attend(&mut command, closing)).await;
             let ended = ended.filter(|_| lock.is_held()).unwrap_or(Ok(None));
             // Not even a daemon may work on beside the shard's next owner.
-            command.end(None).await.and(ended)
+            command.end(None).await.and(ended).map(|status| (status, command.leftovers()))
         };
-        let Some(status) = self.running.spawn(command).await?? else { return Ok(()) };
+        let (Some(status), leftovers) = self.running.spawn(command).await?? else { return Ok(()) };
         if let Some(code) = cannot_start(status) {
             // Its share of the shards would have no owner for as long as this process stays.
             let failure = Failure::new(Code::Command(code), "the command cannot be run: left the pool");
             self.failure.get_or_init(|| failure);
             self.leaving.cancel();
             return Err("its command cannot be run".into());
+        }
+        if let Some(message) = leftovers.filter(|_| status.success() && !self.leaving.is_cancelled()) {
+            return Err(message.into());
         }
         // A service manager may send its signal to the commands too.
         if status.success() || (self.leaving.is_cancelled() && !has_failed(status)) {

@@ -43,10 +43,14 @@ pub(super) fn all() -> Arc<[Process]> {
     if cfg!(target_os = "linux") { procfs::processes() } else { listed_by_ps().into() }
 }
 
+/// Whether each process lists its children. A hidden one doesn't, but they show their parent.
+pub(super) fn lists_children() -> bool {
+    procfs::shows_children() && !procfs::may_hide()
+}
+
 /// A list with at least the descendants of these processes. Most kernels of Linux give it without reading all others.
 pub(super) fn below(roots: impl IntoIterator<Item = Pid>) -> Arc<[Process]> {
-    // A hidden process doesn't show its children, but they show their parent.
-    if !procfs::shows_children() || procfs::may_hide() {
+    if !lists_children() {
         return all();
     }
     let mut parents: Vec<Pid> = roots.into_iter().collect();

@@ -29,7 +29,7 @@ use win32job::{ExtendedLimitInfo, Job};
 use winsafe::co::CREATE;
 
 use super::{Signal, gate, last_signal, pipe_to_helper};
-use crate::os::{Deadlines, END_CHECK, Note, SILENT_WAIT, Start, cannot_be_killed, format_word};
+use crate::os::{Deadlines, END_CHECK, LINGER, Note, SILENT_WAIT, Start, cannot_be_killed, format_word};
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The exit code of a command that was killed, as a shell of Unix reports it.
@@ -52,6 +52,8 @@ pub(crate) struct Running {
     children_grace: Duration,
     /// When all are killed. `None`: the command is not being ended.
     kill_at: Option<Timestamp>,
+    /// The names of the processes that have outlived a command that has succeeded. `None`: those may stay.
+    leftovers: Option<Vec<String>>,
     /// `None` once the user was told of a process that outlives its kill.
     note: Option<Note>,
 }
@@ -94,8 +96,19 @@ impl Running {
             status: None,
             children_grace: start.children_grace,
             kill_at: None,
+            leftovers: None,
             note: Some(start.note),
         })
+    }
+
+    /// Lets [`wait`](Self::wait) end all processes of the command, also if that succeeds.
+    pub(crate) fn end_leftovers(&mut self) {
+        self.leftovers = Some(Vec::new());
+    }
+
+    /// The names of some processes that were ended for that reason.
+    pub(crate) fn leftovers(&self) -> Vec<String> {
+        self.leftovers.clone().unwrap_or_default()
     }
 
     fn has_begun(&self) -> bool {
@@ -104,6 +117,7 @@ impl Running {
 
     /// Kills all its processes: at once, or after `grace` if the console has asked them to end.
     pub(crate) fn end_within(&mut self, grace: Duration) {
+        self.leftovers.take_if(|_| self.status.is_none());
         let is_asked = self.has_begun() && last_signal().is_some();
         let deadline = Clock.now() + if is_asked { grace } else { Duration::ZERO };
         self.kill_at = Some(self.kill_at.map_or(deadline, |earlier| earlier.min(deadline)));
@@ -155,13 +169,25 @@ impl Running {
         let status = self.wait_for_command().await?;
         if self.kill_at.is_none() {
             let is_asked = last_signal().is_some() || status.code() == Some(BY_CTRL_C);
-            if status.success() && !is_asked {
-                return Ok(status);
-            }
-            self.kill_at = Some(Clock.now() + if is_asked { self.children_grace } else { Duration::ZERO });
+            let grace = match (is_asked, status.success(), &self.leftovers) {
+                (true, ..) => self.children_grace,
+                (false, true, None) => return Ok(status),
+                (false, true, Some(_)) => LINGER,
+                (false, false, _) => Duration::ZERO,
+            };
+            self.leftovers.take_if(|_| is_asked);
+            self.kill_at = Some(Clock.now() + grace);
         }
-        // The gate is one of them.
-        while !self.kill_if_late() && self.processes().is_none_or(|all| all.len() > 1) {
+        while !self.kill_if_late() {
+            let gate = self.gate.id().map(|id| id as usize);
+            let others =
+                self.processes().map(|all| Vec::from_iter(all.into_iter().filter(|id| Some(*id) != gate)));
+            if let (Some(names), Some(others)) = (&mut self.leftovers, &others) {
+                *names = others.iter().map(|id| format!("process {id}")).collect();
+            }
+            if others.is_some_and(|others| others.is_empty()) {
+                break;
+            }
             sleep(END_CHECK).await;
         }
         self.end_within(Duration::ZERO);

@@ -48,6 +48,32 @@ pub(crate) fn discard_typed(_quiet: std::time::Duration) -> io::Result<()> {
     Ok(())
 }
 
+/// A console delivers whole keys, so nothing stands between it and the line editor.
+#[derive(Debug)]
+pub(crate) struct Keyboard;
+
+/// A console has no mode to restore after a signal.
+#[derive(Debug)]
+pub(crate) struct TerminalGuard;
+
+#[expect(clippy::unnecessary_wraps, clippy::unused_self, reason = "as on Unix")]
+impl Keyboard {
+    pub(crate) fn open() -> io::Result<(Self, TerminalGuard)> {
+        Ok((Self, TerminalGuard))
+    }
+
+    pub(crate) fn feed<T>(&mut self, edit: impl FnOnce() -> T) -> io::Result<T> {
+        Ok(edit())
+    }
+}
+
+impl TerminalGuard {
+    #[expect(clippy::unnecessary_wraps, reason = "as on Unix")]
+    pub(crate) fn terminated() -> io::Result<impl Future<Output = ()>> {
+        Ok(std::future::pending())
+    }
+}
+
 /// A pipe to one helper, and its name. Other users can't write to it.
 fn pipe_to_helper() -> io::Result<(NamedPipeServer, String)> {
     let name = format!(r"\\.\pipe\roundtable-{:032x}", rand::random::<u128>());

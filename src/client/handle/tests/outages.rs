@@ -189,3 +189,19 @@ async fn so_do_the_errors_of_jobs_backups_and_admin_calls() {
     assert!(!(sort.is_retryable() || job.is_retryable() || upload.is_retryable() || grow.is_retryable()));
     assert!(restore.is_retryable() && finish.is_retryable());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_has_forgotten_a_leader_learns_it_again_although_nodes_forward_its_requests() {
+    let net = Net::new();
+    (1..=3).for_each(|node| net.behaviour(node, NodeBehaviour::Forwarding));
+    let client = net.client();
+    let partition = client.internal().known_view().await.unwrap().partition_of(b"k").span.id();
+    let router = &client.shared.router;
+    let leader = router.leader(partition).unwrap();
+    router.forget_leader(partition, leader);
+    for _ in 0..3 {
+        sleep(OUTAGE).await;
+        client.put("k", "v").await.unwrap();
+    }
+    assert_eq!(router.leader(partition), Some(leader));
+}

@@ -10,7 +10,7 @@ use roundtable_net::testing::finds_in_time;
 use roundtable_state_machine::StateMachine;
 
 #[test]
-fn a_watch_and_an_observer_end_only_by_an_outage_longer_than_the_deadline() {
+fn a_watch_and_an_observer_fail_only_in_an_outage_longer_than_the_deadline() {
     finds_in_time(Mutation::OutageCountedFromWait, async || {
         let net = Net::new();
         let (client, other) = (net.client(), net.client_drawing(2));
@@ -30,9 +30,54 @@ fn a_watch_and_an_observer_end_only_by_an_outage_longer_than_the_deadline() {
         let (change, leader, _leads) = tokio::join!(changes.next(), leaders.next(), writes);
         assert!(matches!((change, leader), (Some(Ok(KeyChange::Put { .. })), Some(Ok(Some(_))))));
         net.cut(true);
-        assert!(changes.next().await.unwrap().is_err() && changes.next().await.is_none());
-        assert!(leaders.next().await.unwrap().is_err());
+        assert!(changes.next().await.unwrap().is_err() && leaders.next().await.unwrap().is_err());
     });
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_outage_gives_one_retryable_error_and_then_the_latest_state() {
+    let net = Net::new();
+    let numbers = net.client().json::<u32>().printable_keys();
+    numbers.put("kept", &1).await.unwrap();
+    let election = net.client_drawing(2).election("e");
+    let (mut updates, mut leaders) = (numbers.watch(""), pin!(election.observe()));
+    let mut until_listed = async |fails| {
+        let mut told = BTreeSet::new();
+        if fails {
+            net.cut(true);
+            assert!(updates.next().await.unwrap().unwrap_err().is_retryable());
+            assert!(leaders.next().await.unwrap().unwrap_err().is_retryable());
+            let next = futures::future::select(updates.next(), leaders.next());
+            assert!(tokio::time::timeout(60_000 * MS, next).await.is_err(), "there is only one error");
+            net.cut(false);
+            net.client_drawing(3).delete("gone").await.unwrap();
+        }
+        assert_eq!(leaders.next().await, Some(Ok(None)));
+        loop {
+            match updates.next().await.unwrap().unwrap() {
+                Update::Put { key, value, .. } => told.insert(format!("{key}={value}")),
+                Update::Deleted { key, .. } => told.insert(format!("-{key}")),
+                Update::Listed => break Vec::from_iter(told).join(" "),
+            };
+        }
+    };
+    numbers.put("gone", &2).await.unwrap();
+    assert_eq!(until_listed(false).await, "gone=2 kept=1");
+    assert_eq!(until_listed(true).await, "-gone kept=1");
+    assert_eq!(until_listed(true).await, "kept=1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn printable_keys_keep_their_bytes_and_a_mirror_that_cannot_start_names_its_wait() {
+    let net = Net::new();
+    let numbers = net.client().json::<u32>().printable_keys();
+    numbers.put(b"caf\xc3\xa9\x1b\xff", &1).await.unwrap();
+    let (key, _) = numbers.scan("").next().await.unwrap().unwrap();
+    assert_eq!((key.to_string().as_str(), numbers.get(&key).await), (r"café\u{1b}\xff", Ok(Some(1))));
+    assert_eq!(numbers.mirror("").await.unwrap().changes().await.unwrap()[0].key, key);
+    net.cut(true);
+    assert!(numbers.mirror("").await.unwrap_err().to_string().contains("`.wait("));
+    assert!(!numbers.mirror("").wait(MS).await.unwrap_err().to_string().contains("`.wait("));
 }
 
 #[tokio::test(start_paused = true)]

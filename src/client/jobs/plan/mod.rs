@@ -24,6 +24,8 @@ const RECORD_BYTES: u64 = 40;
 pub(in crate::jobs) const MAX_ATTEMPTS: u32 = 12;
 /// Most attempts at a task whose program fails: it would fail again.
 const MAX_PROGRAM_FAILURES: u32 = 2;
+/// Most attempts at a task whose output finds no room. Each has moved all its data in vain.
+const MAX_UNWRITTEN: u32 = 3;
 /// Distinct attempt numbers per task; a power of two.
 const ATTEMPTS: u32 = 16;
 /// How long a task whose program failed on a node is reserved for other nodes.
@@ -99,6 +101,8 @@ struct TaskState<T> {
     /// Nodes on which its program failed, and the time of the last failure.
     failed_on: BTreeSet<NodeId>,
     failed_at: Timestamp,
+    /// The attempts whose output has found no room.
+    unwritten: u32,
     done: Option<Done<T>>,
 }
 
@@ -150,6 +154,7 @@ impl<T> TaskState<T> {
             begun: 0,
             failures: 0,
             failed_on: BTreeSet::new(),
+            unwritten: 0,
             failed_at: Timestamp::default(),
             done: None,
         }
@@ -441,6 +446,10 @@ impl<T> TaskState<T> {
                 MAX_PROGRAM_FAILURES
             }
             WorkError::NoKeys => 1,
+            _ if error.has_found_no_room() => {
+                self.unwritten += 1;
+                if self.unwritten < MAX_UNWRITTEN { MAX_ATTEMPTS } else { MAX_UNWRITTEN }
+            }
             _ => MAX_ATTEMPTS,
         };
         self.failures += 1;

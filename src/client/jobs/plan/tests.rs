@@ -188,6 +188,21 @@ fn a_task_that_fails_everywhere_ends_the_job() {
 }
 
 #[test]
+fn output_that_finds_no_room_ends_the_job_sooner_whatever_else_has_failed() {
+    let unwritten = |reason| {
+        WorkError::NotWritten(crate::DatasetError::NotKept { stored: 1, needed: 2, reason }.to_string())
+    };
+    let mut plan = plan(1, 1, 1);
+    let mut ends = |error| {
+        let attempt = plan.begin(Next::Run(0), node(1), NOW);
+        plan.ended(attempt, Err(error), NOW).is_err()
+    };
+    assert_eq!([(); 4].map(|()| ends(unwritten(None))), [false; 4], "an outage may pass");
+    let full = || unwritten(Some(roundtable_wire::BlockRefusal::Full { limit: 1 }));
+    assert_eq!([(); 3].map(|()| ends(full())), [false, false, true]);
+}
+
+#[test]
 fn a_program_that_fails_gets_a_second_chance_elsewhere() {
     let mut plan = plan(1, 2, 1);
     let failed = || Err(WorkError::Program { site: Site::Block(0), error: ProgramError::failed("no") });

@@ -289,8 +289,7 @@ impl<'a, S: Storage> Attempt<'a, S> {
         let first = self.list_first_database(partitions.clone(), RunWriter::new(generation));
         let others = async {
             let mut writer = RunWriter::new(generation);
-            let mut entries =
-                other_databases(&self.client, &self.wanted.prefix, self.wanted.database, Some(partitions));
+            let mut entries = other_databases(&self.client, self.wanted, Some(partitions));
             while let Some((key, entry)) = entries.try_next().await? {
                 lock(&self.state).runs.write(&mut writer, (key, Some(entry)))?;
             }

@@ -23,12 +23,15 @@
 //! **Exception.** Each partition expires keys by its own clock, and an expiry doesn't keep a round from being quiet.
 //!
 //! - `attempt`: the rounds;
-//! - `runs`: the reader's copy.
+//! - `runs`: the reader's copy;
+//! - `spool`: a place for a copy of any size.
 
 mod attempt;
 mod runs;
+mod spool;
 
 pub use runs::{Item, Listing, Storage};
+pub use spool::{ListingError, ListingSpool};
 
 use super::listing::ListBudget;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};

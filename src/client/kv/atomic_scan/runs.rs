@@ -33,7 +33,7 @@ pub trait Storage: Send {
     /// If there is no room for them.
     fn keep(&mut self, items: Vec<Item>, bytes: usize) -> Result<Self::Block, Self::Error>;
 
-    /// Returns the items of a block.
+    /// Returns the items of a block. It may leave out keys that the caller doesn't want, if it always does so.
     ///
     /// # Errors
     /// If they can't be read.
@@ -187,7 +187,7 @@ impl<S: Storage> Listing<S> {
 
     fn advance(&mut self, number: usize) -> Result<(), S::Error> {
         let run = &mut self.runs.all[number];
-        if run.items.len() == 0
+        while run.items.len() == 0
             && let Some(block) = run.blocks.pop_front()
         {
             run.items = self.runs.storage.take(block)?.into_iter();

@@ -7,10 +7,12 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::handle::{Client, Error};
+use crate::kv::atomic_scan::Wanted;
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
+use roundtable_core::id::Version;
 use roundtable_net::future::try_join_all;
-use roundtable_state_machine::{Database, Entry, Key, Query, QueryResult};
+use roundtable_state_machine::{Database, Entry, Key, Kind, Query, QueryResult};
 
 /// Reads that are in flight at the same time.
 const CONCURRENT_READS: usize = 64;
@@ -27,25 +29,27 @@ struct Names {
 struct Reader {
     client: Client,
     prefix: Vec<u8>,
+    names_only: bool,
     /// The last is next.
     pages: Vec<Names>,
     unread: std::vec::IntoIter<Key>,
 }
 
 /// Streams the keys with a prefix in one database or all, except for database 0, and in some partitions or all. Only the
-/// keys of one partition are in order.
+/// keys of one partition are in order. If only names are wanted, each has a [`blank_entry`].
 pub fn other_databases(
     client: &Client,
-    prefix: &[u8],
-    database: Option<Database>,
+    wanted: &Wanted,
     partitions: Option<Vec<PartitionRef>>,
 ) -> BoxStream<'static, Result<(Key, Entry), Error>> {
+    let Wanted { database, names_only, .. } = *wanted;
     if database == Some(Database::FIRST) {
         return stream::empty().boxed();
     }
     let reader = Reader {
         client: client.internal().of_all_kinds(),
-        prefix: prefix.to_vec(),
+        prefix: wanted.prefix.clone(),
+        names_only,
         pages: Vec::new(),
         unread: Vec::new().into_iter(),
     };
@@ -55,6 +59,11 @@ pub fn other_databases(
         .map_ok(|entries| stream::iter(entries).map(Ok))
         .try_flatten()
         .boxed()
+}
+
+/// Stands for the entry of a key of which only the name counts.
+pub fn blank_entry() -> Entry {
+    Entry { value: Vec::new(), kind: Kind::String, version: Version(0), ttl_ms: None }
 }
 
 impl Reader {
@@ -95,6 +104,9 @@ impl Reader {
         while self.unread.len() == 0 {
             let Some(names) = self.pages.pop() else { return Ok(None) };
             self.fetch(names).await?;
+        }
+        if self.names_only {
+            return Ok(Some((self.unread.by_ref().map(|key| (key, blank_entry())).collect(), self)));
         }
         let client = &self.client;
         let read = |key: Key| async move {

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 pub use budget::ListBudget;
 pub(crate) use budget::Room;
 use budget::Tally;
-pub use databases::other_databases;
+pub use databases::{blank_entry, other_databases};
 pub use sorted::ListOptions;
 pub(crate) use sorted::sorted;
 

@@ -1,24 +1,28 @@
 //! Keys whose values have a Rust type: any type as JSON, or [`Contents`] for keys of every kind.
 
+mod key_name;
 mod lossless;
 mod scoped;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::marker::PhantomData;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use key_name::KeyName;
 pub use scoped::{AttemptValues, HeldValues};
 
 use super::any_kind::AnyChange;
 use super::atomic_scan::ScanError;
 use super::bulk::{BulkError, put_in_rounds};
 use super::listing::ListOptions;
+use super::watch::Watcher;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
@@ -42,30 +46,32 @@ impl Client {
     /// # }
     /// ```
     pub fn json<T: DeserializeOwned>(&self) -> Values<T> {
-        Values { client: self.clone(), decode: |entry| from_json(&entry) }
+        Values { client: self.clone(), decode: |entry| from_json(&entry), key: PhantomData }
     }
 
     /// The keys of every kind, including the collections that [`Client::scan`] and [`Client::watch`] pass over.
     pub fn values(&self) -> Values<Contents> {
-        Values { client: self.clone(), decode: |entry| Ok(Contents::of(entry)) }
+        Values { client: self.clone(), decode: |entry| Ok(Contents::of(entry)), key: PhantomData }
     }
 }
 
-/// The keys of the swarm as values of one type, from [`Client::json`] or [`Client::values`].
-pub struct Values<T> {
+/// The keys of the swarm as values of one type, from [`Client::json`] or [`Client::values`]. It returns keys as `K`: as
+/// bytes, or [in a form that can be printed](Values::printable_keys).
+pub struct Values<T, K = Vec<u8>> {
     pub(crate) client: Client,
     decode: fn(AnyEntry) -> Result<T, KeyErrorKind>,
+    key: PhantomData<fn() -> K>,
 }
 
 /// What [`Values::watch`] tells.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Update<T> {
+pub enum Update<T, K = Vec<u8>> {
     /// The key has a new value, or exists when the watch begins.
     #[non_exhaustive]
     Put {
         /// The key.
-        key: Vec<u8>,
+        key: K,
         /// Its value.
         value: T,
         /// Its version.
@@ -75,13 +81,33 @@ pub enum Update<T> {
     #[non_exhaustive]
     Deleted {
         /// The key.
-        key: Vec<u8>,
+        key: K,
     },
-    /// All keys that existed when the watch began have been told.
+    /// All keys that existed when the watch began, or at the end of an outage, have been told.
     Listed,
 }
 
-impl<T: 'static> Values<T> {
+impl<T, K> Values<T, K> {
+    /// The same values, whose scans, watches and mirrors return keys that can be printed.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// for (key, limit) in client.json::<u32>().printable_keys().scan_atomic("limits/").await? {
+    ///     println!("{key} = {limit}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn printable_keys(&self) -> Values<T, KeyName> {
+        self.with_keys()
+    }
+
+    pub(super) fn with_keys<L>(&self) -> Values<T, L> {
+        Values { client: self.client.clone(), decode: self.decode, key: PhantomData }
+    }
+}
+
+impl<T: 'static, K: From<Vec<u8>> + 'static> Values<T, K> {
     /// Reads a key; `None` if it is absent. Cancelling the future has no effect.
     ///
     /// # Errors
@@ -103,12 +129,12 @@ impl<T: 'static> Values<T> {
 
     /// As [`Client::scan`]. A value that is not of this type is an error for its key, and the stream goes on. It ends after
     /// a [`KeyErrorKind::Store`]. Cancelling a wait for the next item loses none.
-    pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(Vec<u8>, T), KeyError>> {
+    pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(K, T), KeyError>> {
         let values = self.clone();
         let prefix = prefix.as_ref().to_vec();
         let entries = self.client.internal().list_keys(&prefix, ListOptions::default()).map(move |found| {
             let (key, entry) = found.map_err(|error| KeyError::new(&prefix, error))?;
-            values.decode(&key, entry).map(|value| (key, value))
+            values.decode(&key, entry).map(|value| (key.into(), value))
         });
         entries.boxed()
     }
@@ -117,8 +143,8 @@ impl<T: 'static> Values<T> {
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
-    /// for (key, limit) in client.json::<u32>().scan_atomic("limits/").await? {
-    ///     println!("{} = {limit}", key.escape_ascii());
+    /// for (key, limit) in client.json::<u32>().printable_keys().scan_atomic("limits/").await? {
+    ///     println!("{key} may have {limit}");
     /// }
     /// # Ok(())
     /// # }
@@ -127,7 +153,7 @@ impl<T: 'static> Values<T> {
     /// # Errors
     /// The error of the first key whose value is not of this type. [`KeyErrorKind::Scan`] if there is no listing of one
     /// moment, or [`KeyErrorKind::Store`] if a request has failed.
-    pub async fn scan_atomic(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(Vec<u8>, T)>, KeyError> {
+    pub async fn scan_atomic(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(K, T)>, KeyError> {
         let prefix = prefix.as_ref();
         let entries =
             self.client.internal().of_all_kinds().scan_atomic(prefix).await.map_err(|error| match error {
@@ -136,28 +162,32 @@ impl<T: 'static> Values<T> {
             })?;
         entries
             .into_iter()
-            .map(|(key, entry)| self.decode(&key, entry.into()).map(|value| (key, value)))
+            .map(|(key, entry)| self.decode(&key, entry.into()).map(|value| (key.into(), value)))
             .collect()
     }
 
-    /// As [`Client::watch`], with the errors of [`Values::scan`].
-    pub fn watch(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Update<T>, KeyError>> {
+    /// As [`Client::watch`], which also shows what to do in an outage. A value that is not of this type is an error for its
+    /// key, and the stream goes on.
+    pub fn watch(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<Update<T, K>, KeyError>> {
         self.updates(prefix.as_ref().to_vec(), false)
     }
 
     /// [`Values::watch`] for one key.
-    pub fn watch_key(&self, key: impl AsRef<[u8]>) -> BoxStream<'static, Result<Update<T>, KeyError>> {
+    pub fn watch_key(&self, key: impl AsRef<[u8]>) -> BoxStream<'static, Result<Update<T, K>, KeyError>> {
         self.updates(key.as_ref().to_vec(), true)
     }
 
-    fn updates(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<Update<T>, KeyError>> {
+    fn updates(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<Update<T, K>, KeyError>> {
         let values = self.clone();
-        let updates = self.client.internal().watch_any(prefix.clone(), is_key).map(move |change| {
+        let watcher = Watcher::new(self.client.internal().of_all_kinds(), prefix.clone(), is_key);
+        let updates = watcher.into_lasting_changes().map_ok(AnyChange::from).map(move |change| {
             Ok(match change.map_err(|error| KeyError::new(&prefix, error))? {
-                AnyChange::Put { key, entry } => {
-                    Update::Put { version: entry.version, value: values.decode(&key, entry)?, key }
-                }
-                AnyChange::Deleted { key, .. } => Update::Deleted { key },
+                AnyChange::Put { key, entry } => Update::Put {
+                    version: entry.version,
+                    value: values.decode(&key, entry)?,
+                    key: key.into(),
+                },
+                AnyChange::Deleted { key, .. } => Update::Deleted { key: key.into() },
                 AnyChange::Listed => Update::Listed,
             })
         });
@@ -169,7 +199,7 @@ impl<T: 'static> Values<T> {
     }
 }
 
-impl<T: Serialize> Values<T> {
+impl<T: Serialize, K> Values<T, K> {
     /// Sets a key, and returns its new version. If you cancel the future, the key may still be written.
     ///
     /// # Errors
@@ -274,13 +304,13 @@ impl Registration {
     }
 }
 
-impl<T> Clone for Values<T> {
+impl<T, K> Clone for Values<T, K> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), decode: self.decode }
+        self.with_keys()
     }
 }
 
-impl<T> fmt::Debug for Values<T> {
+impl<T, K> fmt::Debug for Values<T, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Values").field("client", &self.client).finish_non_exhaustive()
     }

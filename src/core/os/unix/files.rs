@@ -117,10 +117,24 @@ fn if_unsupported(synced: io::Result<()>, plain: impl FnOnce() -> io::Result<()>
 
 /// Whether an open file is no longer the one at `path`. Another error than a missing file is no evidence of that.
 pub fn is_displaced(file: &File, path: &Path) -> bool {
+    #[cfg(target_os = "linux")]
+    if has_same_inode(file, path) {
+        return false;
+    }
     match (rustix::fs::fstat(file), rustix::fs::stat(path)) {
         (Ok(open), Ok(named)) => (open.st_dev, open.st_ino) != (named.st_dev, named.st_ino),
         (_, named) => matches!(named, Err(Errno::NOENT | Errno::NOTDIR)),
     }
+}
+
+/// Unlike `stat`, this doesn't ask for the times of the file. After such a question, Linux stamps the next write with an
+/// exact time, which costs an update of the inode in the journal.
+#[cfg(target_os = "linux")]
+fn has_same_inode(file: &File, path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
+    let id = |found: Statx| (found.stx_dev_major, found.stx_dev_minor, found.stx_ino);
+    let open = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::INO).map(id);
+    open.is_ok() && open == statx(CWD, path, AtFlags::empty(), StatxFlags::INO).map(id)
 }
 
 /// The space of a directory's file system.

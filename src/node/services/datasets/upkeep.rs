@@ -28,6 +28,7 @@ pub(super) async fn run(blocks: Arc<Blocks>) {
                 if blocks.store().refresh().is_ok() && look % LOOKS_PER_PROBE == 0 {
                     blocks.probe();
                 }
+                blocks.store().measure_disk();
             };
             // This only fails when the node stops.
             drop(spawn_blocking(work).await);

@@ -5,24 +5,26 @@
 
 mod headline;
 mod history;
+mod lists;
 mod snapshot;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_ok;
-use futures::{FutureExt as _, StreamExt, TryStreamExt, stream};
+use futures::{FutureExt as _, StreamExt, stream};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 
+use super::HttpState;
 use super::connections::StreamPermit;
 use super::response::{Answer, Problem, event, json_answer, whole};
-use super::{HttpState, locks};
 use history::History;
+use lists::{Copies, List};
 use roundtable_client::health::{HealthScope, RepeatedCheckup};
-use roundtable_client::report::json::{summary_json, with_bytes};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::{learn_from, named_view};
 use roundtable_client::report::view::name;
@@ -32,7 +34,7 @@ use roundtable_core::time::Clock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_net::Rpc as _;
 use roundtable_net::future::join_all;
-use roundtable_wire::{CountCacheHits, Listed, Metrics, NodeMetrics, SwarmView};
+use roundtable_wire::{CountCacheHits, GetReport, Listed, Metrics, NodeMetrics, SwarmView};
 use snapshot::{Contents, snapshot};
 
 const PAGE: &str = include_str!("page.html");
@@ -50,8 +52,6 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(800);
 const ASKED_AT_ONCE: usize = 64;
 /// Members that are asked for their views in place of a silent one.
 const STAND_INS: usize = 3;
-/// Locks and datasets that the page lists.
-const MAX_LISTED: usize = 100;
 
 /// The page. It holds nothing about the swarm.
 pub(super) fn page() -> Answer {
@@ -69,21 +69,36 @@ pub(super) struct Feed {
     /// `None`: no page is open.
     latest: watch::Sender<Option<Arc<Value>>>,
     opened: Arc<Notify>,
+    copies: watch::Sender<Copies>,
 }
 
 impl Feed {
     pub(super) fn new(client: Client) -> Self {
-        Self { client, latest: watch::Sender::new(None), opened: Arc::default() }
+        Self {
+            client,
+            latest: watch::Sender::new(None),
+            opened: Arc::default(),
+            copies: watch::Sender::default(),
+        }
     }
 
     /// Looks at the swarm until the future is dropped.
     pub(super) async fn run(self) {
+        let stale = self.client.stale();
+        let counting = lists::count_copies(&stale, &self.copies, || self.latest.receiver_count() > 0);
+        let (never, _) = futures::future::select(counting.boxed(), self.look_again_and_again().boxed())
+            .await
+            .factor_first();
+        match never {}
+    }
+
+    async fn look_again_and_again(&self) -> Infallible {
         let mut history = History::default();
         let mut checkups = RepeatedCheckup::new(HealthScope::Page);
         let mut last_view = None;
         loop {
             let pause = if self.latest.receiver_count() > 0 {
-                let look = self.look(&mut checkups, &mut history, &mut last_view).await;
+                let look = Box::pin(self.look(&mut checkups, &mut history, &mut last_view)).await;
                 self.latest.send_replace(Some(Arc::new(look)));
                 INTERVAL
             } else {
@@ -117,9 +132,10 @@ impl Feed {
                 return json!({"at": Clock::unix_ms(), "error": format!("{silent}{error}")});
             }
         };
-        let (metrics, cache_hits, details, ()) = tokio::join!(
+        let (metrics, cache_hits, reports, details, ()) = tokio::join!(
             from_each(&client, &view, Metrics),
             from_each(&client, &view, CountCacheHits),
+            from_each(&client, &view, GetReport),
             MemberDetails::look(&client, view.node),
             learn_from(&client, view.node),
         );
@@ -130,13 +146,15 @@ impl Feed {
         let has_locks = !all_count || metrics.iter().any(|metrics| metrics.locks > 0);
         // Read stale copies, so that the page also works without a quorum.
         let stale = client.stale();
-        let contents = contents(&stale, has_locks);
+        let locks = async { if has_locks { lists::locks(&stale).await } else { Ok(List::default()) } };
         let statuses: Vec<_> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
-        let (contents, checkup) = tokio::join!(
-            tokio::time::timeout(ANSWER_LIMIT, contents),
+        let (locks, datasets, checkup) = tokio::join!(
+            tokio::time::timeout(ANSWER_LIMIT, locks),
+            tokio::time::timeout(ANSWER_LIMIT, lists::datasets(&stale, &self.copies)),
             checkups.look(&client, view, Some(statuses))
         );
-        let contents = Contents { details, cache_hits, ..contents.unwrap_or_default() };
+        let [locks, datasets] = [locks, datasets].map(|list| list.ok().and_then(Result::ok));
+        let contents = Contents { details, cache_hits, reports, locks, datasets };
         snapshot(&checkup, &metrics, &contents, history, Clock::unix_ms())
     }
 
@@ -202,14 +220,4 @@ where
     let ask = |node, request| async move { Some((node, client.internal().ask(node, request).await.ok()?)) };
     let asked: Vec<_> = there.map(|member| ask(member.node, request.clone())).collect();
     join_all(ASKED_AT_ONCE, asked).await.into_iter().flatten().collect()
-}
-
-/// The first locks and datasets.
-async fn contents(client: &Client, has_locks: bool) -> Contents {
-    let locks = if has_locks { locks::first(client, MAX_LISTED).await.ok() } else { Some(Vec::new()) };
-    let datasets = client
-        .datasets()
-        .take(MAX_LISTED)
-        .map_ok(|(name, dataset)| with_bytes(&summary_json(&dataset.summary), "name", &name));
-    Contents { locks, datasets: datasets.try_collect().await.ok(), ..Contents::default() }
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::headline::headline;
 use super::history::{Event, History, Point};
+use super::lists::List;
 use roundtable_client::health::HealthReport;
 use roundtable_client::health::peers::MemberHealth;
 use roundtable_client::layout::Layout;
@@ -15,8 +16,11 @@ use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::member::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_wire::{
+    BlockSpace, EncodedReport, MemberView, MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView,
+};
 
 /// What the page shows beside view and metrics; `None`: not known at the moment.
 #[derive(Debug, Default)]
@@ -24,8 +28,9 @@ pub(super) struct Contents {
     pub(super) details: MemberDetails,
     /// The reads that the caches of each member have answered.
     pub(super) cache_hits: VecMap<NodeId, u64>,
-    pub(super) locks: Option<Vec<Value>>,
-    pub(super) datasets: Option<Vec<Value>>,
+    pub(super) reports: VecMap<NodeId, EncodedReport>,
+    pub(super) locks: Option<List>,
+    pub(super) datasets: Option<List>,
 }
 
 /// The answer of `/v1/swarm`, to which the health report is added.
@@ -39,8 +44,9 @@ struct SnapshotJson<'a> {
     members: Vec<MemberJson<'a>>,
     ring: Vec<PartitionJson>,
     jobs: Vec<JobJson>,
-    locks: Option<&'a [Value]>,
-    datasets: Option<&'a [Value]>,
+    locks: Option<&'a List>,
+    datasets: Option<&'a List>,
+    copies_wanted: usize,
     events: Vec<&'a Event>,
     points: &'a VecDeque<Point>,
 }
@@ -69,6 +75,7 @@ struct MemberJson<'a> {
     uptime_ms: Option<u64>,
     memory: Option<MemoryStatus>,
     disk: Option<DiskJson<'a>>,
+    dataset_space: Option<BlockSpace>,
     leads: usize,
     holds: Option<usize>,
 }
@@ -116,6 +123,7 @@ pub(super) fn snapshot(
     let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
     let voters = groups.values().flat_map(|group| &group.voters).copied();
     let (level, sentence) = headline(checkup, &voters.filter(|node| !answering.contains(node)).collect());
+    let is_placed = |member: &&MemberView| member.holds_data() && member.state != MemberState::Left;
     checkup.beside(json!(SnapshotJson {
         at: now_ms,
         swarm: SwarmJson { name: &view.name, id: view.swarm.to_string(), partitions: view.partitions },
@@ -125,8 +133,10 @@ pub(super) fn snapshot(
         members: members(checkup, metrics, contents, &groups, history),
         ring: ring(view, layout, &groups),
         jobs: jobs(metrics),
-        locks: contents.locks.as_deref(),
-        datasets: contents.datasets.as_deref(),
+        // Without a quorum, no lease ends, so a replica's copy may name holders that are long dead.
+        locks: contents.locks.as_ref().filter(|_| groups.values().all(|group| group.leader.is_some())),
+        datasets: contents.datasets.as_ref(),
+        copies_wanted: view.members.iter().filter(is_placed).count().min(layout.replicas.get()),
         events: history.events(),
         points: history.points(),
     }))
@@ -209,6 +219,7 @@ fn members<'a>(
             uptime_ms: status.map(|status| status.uptime_ms),
             memory: status.map(|status| status.memory),
             disk,
+            dataset_space: contents.reports.get(&member.node).and_then(|report| report.0.block_space),
             leads: led(member.node),
             holds: status.map(|status| status.replicas.len()),
         });
@@ -264,7 +275,6 @@ mod tests {
     use crate::http::metrics::example;
     use roundtable_client::health::differences::Differences;
     use roundtable_client::report::testing::{node, replica, status, view};
-    use roundtable_core::member::MemberState;
     use roundtable_wire::StorageStatus;
 
     /// Three members with one partition on each of them.

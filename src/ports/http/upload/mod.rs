@@ -14,14 +14,12 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use hyper::body::{Body, Bytes, Incoming};
-use hyper::header::{EXPECT, HeaderMap};
 use tokio::time::{Instant, timeout_at};
 
 use super::response::Problem;
 use super::socket::ClientEnd;
 use budget::Room;
 pub(super) use budget::UploadBudget;
-use roundtable_state_machine::MAX_VALUE_BYTES;
 pub(super) use wrapping::check_plain;
 
 /// Time in which a client must send the body of a request, without its waits for room.
@@ -36,16 +34,22 @@ pub(super) struct Upload<'a, B = Incoming> {
     budget: &'a UploadBudget,
     client: &'a ClientEnd,
     room: Option<Room<'a>>,
+    has_ended: bool,
 }
 
 impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> {
     pub(super) fn new(body: B, budget: &'a UploadBudget, client: &'a ClientEnd) -> Self {
-        Self { body, budget, client, room: None }
+        Self { body, budget, client, room: None, has_ended: false }
     }
 
     /// Whether the request has no body.
     pub(super) fn is_empty(&self) -> bool {
         self.body.is_end_stream()
+    }
+
+    /// Whether the client has nothing more to send.
+    pub(super) fn is_read(&self) -> bool {
+        self.has_ended || self.is_empty()
     }
 
     /// The length of the body. One in chunks doesn't say it.
@@ -68,18 +72,13 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
         Ok(())
     }
 
-    /// Reads the body of a refused request, so that a client which is still sending can get the refusal. A client that
-    /// waits for `100 Continue` sends none.
-    pub(super) async fn discard(&mut self, headers: &HeaderMap) {
-        if !headers.contains_key(EXPECT) {
-            drop(self.read(MAX_VALUE_BYTES).await);
-        }
-    }
-
     /// Reads a body of at most `limit` bytes.
     pub(super) async fn read(&mut self, limit: usize) -> Result<Vec<u8>, Problem> {
         let announced = self.announced().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
         let most = announced.unwrap_or(limit);
+        if most > limit {
+            return Err(Problem::too_large(limit));
+        }
         let mut bytes = Vec::new();
         let mut length = 0;
         let mut deadline = Instant::now() + BODY_TIMEOUT;
@@ -87,10 +86,6 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
             length += data.len();
             if length > limit {
                 return Err(Problem::too_large(limit));
-            }
-            if most > limit {
-                // It is read only so that a client which is still sending can get the refusal.
-                continue;
             }
             if length > OWN_BYTES {
                 let began = Instant::now();
@@ -111,6 +106,7 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
             timeout_at(deadline, poll_fn(|context| Pin::new(&mut self.body).poll_frame(context))).await;
         let frame = frame.map_err(|_| Problem::too_slow(BODY_TIMEOUT))?.transpose();
         let frame = frame.map_err(|error| Problem::bad_request(format!("the body broke off: {error}")))?;
+        self.has_ended = frame.is_none();
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }

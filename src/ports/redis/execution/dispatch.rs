@@ -7,16 +7,21 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::keys_of_prefix::has_prefix;
 use super::limits::note_limits;
 use super::store::{PARALLEL_KEYS, PipelineStore, operation};
 use crate::redis::failure::{ExecFailure, all_deleted, answer_to, refusal};
-use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Single, Slot, Update, Watched};
+use crate::redis::plan::{
+    CommandOutput, Plan, RedisTransaction, ServerCommand, Single, Slot, Update, Watched,
+};
 use crate::redis::reply::Reply;
 use roundtable_client::internal::ClaimTerms;
 use roundtable_client::{Client, Error};
 use roundtable_state_machine::collection::{Action, AnyEntry, Fault};
 use roundtable_state_machine::logged::Kind;
-use roundtable_state_machine::{Abort, Condition, Edits, Key, LimitError, MAX_TRANSACTION_KEYS, Transacted};
+use roundtable_state_machine::{
+    Abort, Condition, Edits, Key, LimitError, MAX_STAGED_KEYS, MAX_TRANSACTION_KEYS, Transacted,
+};
 
 /// A command that pops several elements needs this much free memory: afterwards it cannot be refused.
 const POP_BYTES: usize = 1024 * 1024;
@@ -45,7 +50,7 @@ impl PipelineStore<'_> {
             | Plan::Blocking(..)
             | Plan::Script(..)
             | Plan::Holding(_, Some(_)) => self.transact_one(&plan).await?,
-            Plan::Split { parts, join } if parts.len() > MAX_TRANSACTION_KEYS => {
+            Plan::Split { parts, join } if parts.len() > max_keys(parts) => {
                 self.one_by_one(parts, *join).await?
             }
             Plan::Split { parts, join } => match self.transact_one(&plan).await {
@@ -59,6 +64,9 @@ impl PipelineStore<'_> {
                 replies.map_or(Reply::NilArray, Reply::Array)
             }
             Plan::Scripts(command) => self.script_command(command).await?,
+            Plan::Server(ServerCommand::Keys { database, pattern }) if has_prefix(pattern) => {
+                self.keys_of_prefix(*database, pattern).await?
+            }
             Plan::Server(command) => self.server_command(command.clone()).await?,
             Plan::Lock(terms) => return Ok(take_lock(&self.client()?, terms.clone()).await),
             Plan::Renew { name, claim } => {
@@ -227,6 +235,11 @@ impl PipelineStore<'_> {
         }
         Ok(Some(replies))
     }
+}
+
+/// The most parts of a command that run as one transaction.
+fn max_keys(parts: &[Update]) -> usize {
+    if parts.iter().all(|part| part.only_reads) { MAX_STAGED_KEYS } else { MAX_TRANSACTION_KEYS }
 }
 
 /// Converts the partition's reply to a command's `shortcut` into the Redis reply. `None`: the command must read the key

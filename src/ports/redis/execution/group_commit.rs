@@ -359,7 +359,7 @@ mod tests {
 
     /// Each request is a script on a user's key, beside a write to a key that another client keeps changing.
     #[cfg(feature = "lua")]
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_a_small_mixed_group_gives_way_at_a_hot_key() {
         let script = |key: &str| format!("eval return(redis.call('incr',KEYS[1])) 1 {key}");
         let requests =
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[cfg(feature = "lua")]
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_small_mixed_group_is_not_tried_while_a_key_outside_its_queue_is_contended() {
         let script = "eval return(redis.call('incr',KEYS[1])) 1 user";
         for (lines, is_tried) in

@@ -5,7 +5,8 @@
 //! checksums. So a key that is there throughout is returned, whatever else is written or deleted meanwhile, and it may
 //! be returned twice. A partition looks only at the keys that begin as the pattern does.
 //!
-//! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
+//! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read. `keys_of_prefix`
+//! does more for most patterns.
 
 use std::mem::take;
 

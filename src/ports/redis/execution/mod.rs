@@ -11,6 +11,7 @@ mod dispatch;
 mod existence;
 mod gets;
 mod group_commit;
+mod keys_of_prefix;
 mod keyspace;
 mod limits;
 mod lookahead;

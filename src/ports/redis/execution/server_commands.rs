@@ -13,7 +13,6 @@ use roundtable_client::Error;
 use roundtable_client::channels::glob;
 use roundtable_client::health::is_small;
 use roundtable_client::internal::unexpected;
-use roundtable_client::layout::Layout;
 use roundtable_client::location::KeyLocation;
 use roundtable_core::id::NodeId;
 use roundtable_core::os::resident_bytes;
@@ -128,8 +127,7 @@ impl PipelineStore<'_> {
 
     async fn location(&self, key: &[u8]) -> Result<Reply, Error> {
         let view = self.client()?.view().await?;
-        let layout = Layout::look(&self.client()?, &view).await;
-        let Some(location) = KeyLocation::of(key, &view, &layout) else { return Err(unexpected()) };
+        let location = KeyLocation::look(&self.client()?, key, &view).await.ok_or_else(unexpected)?;
         let name = |node: &NodeId| Reply::bulk(node.to_string());
         Ok(Reply::fields([
             ("partition", Reply::count(location.partition.0)),

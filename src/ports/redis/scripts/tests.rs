@@ -1,4 +1,4 @@
-//! Scripts over a network in memory, with the real clock: their threads know no other.
+//! Scripts over a network in memory, with the real clock: a paused one stands still while a script runs.
 
 use std::fmt::Write as _;
 use std::sync::Arc;

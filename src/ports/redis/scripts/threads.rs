@@ -63,6 +63,15 @@ impl Drop for StopOnDrop {
     }
 }
 
+/// Keeps a test's paused clock from advancing until the result is dropped. Tokio knows nothing of our threads, and would
+/// skip to the deadline while one works. But it waits for a blocking task.
+#[cfg(test)]
+fn hold_paused_clock() -> oneshot::Sender<()> {
+    let (held, released) = oneshot::channel();
+    tokio::task::spawn_blocking(|| released.blocking_recv());
+    held
+}
+
 impl Threads {
     /// Does work on one of the threads, until the time has `expired`. The work must end soon after its second argument is `true`.
     pub(in crate::redis) async fn run<T: Send + 'static>(
@@ -73,6 +82,8 @@ impl Threads {
         let mut has_thread = false;
         let stop = Arc::new(AtomicBool::new(false));
         let _stop_on_drop = StopOnDrop(Arc::clone(&stop));
+        #[cfg(test)]
+        let _clock = hold_paused_clock();
         let working = async {
             // Never closed.
             let permit = Arc::clone(&self.permits).acquire_owned().await;

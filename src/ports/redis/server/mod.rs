@@ -27,6 +27,7 @@ pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
 pub(super) use publish_order::{PublishOrder, PublishPermit};
 use roundtable_client::Client;
+use roundtable_client::internal::ListBudget;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// Up to this many pipelines of a server commit separately at the same time, unless they conflict.
@@ -102,6 +103,8 @@ pub(super) struct ServerState {
     pub(super) descriptions: Mutex<BTreeMap<u64, ClientInfo>>,
     pub(super) budget: Budget,
     pub(super) reads: Reads,
+    /// The memory for the pages of all `KEYS` that are under way.
+    pub(super) lists: ListBudget,
     pub(super) queues: CommitQueues,
     pub(super) lone_pipelines: Semaphore,
     pub(super) batch_sizes: BatchSizes,
@@ -132,6 +135,7 @@ impl ServerState {
             address,
             max_clients,
             reads: Reads::of_server(),
+            lists: ListBudget::of_port(),
             started: Clock.now(),
             failover,
             counters: ServerCounters::default(),

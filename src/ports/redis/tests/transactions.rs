@@ -224,3 +224,30 @@ async fn large_values_in_many_partitions_commit_in_pieces() {
     }
     assert_eq!(answers(&client, None, format!("{input}dbsize\n").as_bytes()).await, "+OK\n:20\n");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_read_of_more_keys_than_one_entry_holds_sees_no_half_of_a_transaction() {
+    let net = Net::new();
+    let client = net.client().with_deadline(roundtable_state_machine::MAX_DEADLINE);
+    let mut input = "*12001\r\n$4\r\nmget\r\n".to_owned();
+    for key in 10_000..22_000 {
+        let _ = write!(input, "$5\r\n{key}\r\n");
+    }
+    let writer = net.client_drawing(2).with_deadline(roundtable_state_machine::MAX_DEADLINE);
+    let write = async |value: String| {
+        writer.transaction().put("10000", &value).put("21999", &value).commit().await.unwrap();
+    };
+    write("first".to_owned()).await;
+    let writes = async {
+        for number in 0..=u64::MAX {
+            write(number.to_string()).await;
+        }
+    };
+    let said = tokio::select! {
+        said = answers(&client, None, input.as_bytes()) => said,
+        () = writes => unreachable!(),
+    };
+    let values: Vec<_> = said.lines().filter(|line| !line.starts_with(['*', '$'])).collect();
+    assert!(values.len() == 2 && values[0] == values[1], "{values:?}");
+}

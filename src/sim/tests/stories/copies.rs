@@ -68,7 +68,8 @@ fn a_swarm_is_whole_after_any_outages_beside_its_copy() {
             scenario.run(lasts);
             for node in scenario.world.up().into_iter().filter(|node| original.contains(node)) {
                 assert_eq!(scenario.protocol(node).swarm_id(), Some(swarm), "seed {seed}");
-                assert!(scenario.rivals(node).iter().all(|it| it.kind == ConflictKind::COPY), "seed {seed}");
+                let rivals = scenario.rivals(node);
+                assert!(rivals.iter().all(|it| it.kind == ConflictKind::COPY), "seed {seed}: {rivals:?}");
             }
         }
 

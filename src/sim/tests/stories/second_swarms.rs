@@ -73,6 +73,7 @@ impl Scenario {
             let side = (self.swarm_of(members[0]), u32::try_from(members.len()).unwrap());
             sides.extend(members.iter().map(|node| (*node, side)));
         }
+        self.world.versions = released.iter().map(|node| (*node, "0.2.0")).collect();
         let heard = HeardSizes::default();
         let (released, noted) = (released.to_vec(), Arc::clone(&heard));
         self.world.rewrite = Some(Hidden(Box::new(move |from, to, message| {
@@ -198,7 +199,8 @@ fn of_an_original_its_copy_and_a_third_swarm_one_serves() {
 #[ignore = "slow"]
 fn with_nodes_of_the_last_release_two_swarms_never_both_refuse() {
     // Each bit says whether a node runs that release. Only a tie has another winner there.
-    for (versions, is_copy) in (0..16).flat_map(|versions| [(versions, false), (versions, true)]) {
+    let kinds = |versions| [(versions, false, false), (versions, true, false), (versions, true, true)];
+    for (versions, is_copy, is_paired) in (0..16).flat_map(kinds) {
         let mut scenario = Scenario::new(versions);
         let Rivals { winner, loser } = scenario.rivals_of([2, 2], is_copy);
         let all = (0..).zip(winner.iter().chain(&loser));
@@ -206,6 +208,11 @@ fn with_nodes_of_the_last_release_two_swarms_never_both_refuse() {
             all.filter(|(bit, _)| versions >> bit & 1 == 1).map(|(_, it)| *it).collect();
         let heard = scenario.as_released(&released, [&winner, &loser]);
         scenario.world.heal();
+        if is_paired {
+            // Each node then hears from only one node of the other swarm.
+            scenario.cut(&winner[..1], &loser[1..]);
+            scenario.cut(&winner[1..], &loser[..1]);
+        }
         scenario.run(SETTLED);
         let refuses = [(&winner, &loser), (&loser, &winner)].map(|(own, other)| {
             let [ours, theirs] = [own, other].map(|nodes| scenario.swarm_of(nodes[0]));
@@ -213,7 +220,7 @@ fn with_nodes_of_the_last_release_two_swarms_never_both_refuse() {
             let is_outranked = lock(&heard).iter().any(|((to, _), size)| own.contains(to) && *size >= 2);
             (is_younger && is_outranked) || !scenario.yielding(own).is_empty()
         });
-        assert_ne!(refuses, [true, true], "versions {versions:04b}, copy: {is_copy}");
-        assert!(versions != 0 || refuses == [false, true], "copy: {is_copy}");
+        assert_ne!(refuses, [true, true], "versions {versions:04b}, copy: {is_copy}, paired: {is_paired}");
+        assert!(versions != 0 || refuses == [false, true], "copy: {is_copy}, paired: {is_paired}");
     }
 }

@@ -91,7 +91,7 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
         scenario.put(&nodes, "key", "old");
         scenario.replace(nodes[0], NEW);
         let swarm = scenario.swarm_of(nodes[0]);
-        scenario.world.with(nodes[0], |protocol, _| assert!(protocol.finish(swarm, Level::LATEST).is_err()));
+        scenario.world.with(nodes[0], |protocol, _| assert!(protocol.finish(swarm, NEW.binary).is_err()));
         scenario.replace(nodes[1], NEW);
         scenario.replace(nodes[2], NEW);
         scenario.cut(&nodes[..1], &nodes[1..]);

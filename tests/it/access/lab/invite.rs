@@ -126,8 +126,8 @@ fn invite_uses_the_service_or_else_the_lowest_port_on_the_network() {
         // A command that takes any node would pass now and then.
         for _ in 0..3 {
             let mut inviter = user.begins(&lab, 0, &format!("roundtable invite --timeout 5m {options}"));
-            let line = inviter.says("--join 192.168.77.1:", LIMIT);
-            assert!(line.contains(&format!("192.168.77.1:{port} ")), "{line}");
+            let line = inviter.says("@192.168.77.1:", LIMIT);
+            assert!(line.trim_end().ends_with(&format!("@192.168.77.1:{port}")), "{line}");
         }
     };
     user.done(&lab, 0, "roundtable service install --lan --port 7403 --partitions 1");

@@ -83,8 +83,8 @@ impl Office {
     fn lets_in(&self, users: &mut [User; 3], line: impl Fn(&Way, &User, &str, &str) -> String) {
         for (way, user) in WAYS.iter().zip(users) {
             let mut inviter = self.lab.invite(INVITER, &format!("invite{}", self.number()));
-            let (code, shown) = (inviter.code().to_string(), inviter.process.says("--join 192", LIMIT));
-            let address = shown.split(' ').find(|word| word.starts_with("192")).expect("an address");
+            let (code, shown) = (inviter.code().to_string(), inviter.process.says("@192", LIMIT));
+            let (_, address) = shown.trim().split_once('@').expect("an address");
             self.retypes(user, &line(way, user, &code, address));
             user.terminal.says(way.success, LIMIT);
             assert!(!user.terminal.output().contains("problem:"), "{}", user.terminal.output());
@@ -142,7 +142,7 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
             "the node at 192.168.77.2 answers, but has no such code",
             SAME_NODE,
         ),
-        (NO_MULTICAST, "", "no node answers by multicast", " ADDRESS in addition to the code"),
+        (NO_MULTICAST, "", "no node answers by multicast", "the long form CODE@ADDRESS"),
         (
             OTHER_NODE,
             "",
@@ -154,9 +154,9 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
     ];
     let mut rows = table.map(|(host, typed, ..)| office.row(host, &format!("4-violin-harbor {typed}")));
     for (users, (_, typed, cause, advice)) in rows.iter_mut().zip(table) {
-        for (way, user) in WAYS.iter().zip(users) {
+        for user in users {
             let line = user.reads(cause, advice);
-            let asks_for_address = line.contains(&format!("{} ADDRESS", way.option));
+            let asks_for_address = line.contains("CODE@ADDRESS");
             assert_eq!(asks_for_address, typed.is_empty() && advice != OPEN_PORT, "{line}");
             user.terminal.kill();
         }
@@ -172,11 +172,12 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
     for mut user in office.row(OTHER_NODE, "4-voilin-harbor") {
         user.reads("no code has the word `voilin`", "Read it again");
     }
+    for mut user in office.row(SHUT_OUT, "4-violin-harbor@192.168.77.1:7400") {
+        user.terminal.says("The code is still good.", LIMIT);
+    }
     // All other advice leads to one of these two steps.
     let [.., without_multicast, _, _, shut_out] = &mut rows;
-    office.lets_in(without_multicast, |way, _, code, address| {
-        format!("{} {code} {} {address}", way.command, way.option)
-    });
+    office.lets_in(without_multicast, |way, _, code, address| format!("{} {code}@{address}", way.command));
     network.open_firewall(INVITER);
     office.lets_in(shut_out, |way, _, code, _| format!("{} {code}", way.command));
 }

@@ -52,6 +52,10 @@ fn a_login_switches_or_fails() {
         &format!(r#"ROUNDTABLE_SWARM=shop "$0" login --switch {}"#, ticket.trim()),
         &["Unset"],
     );
+    let logins = r#"cd "$XDG_STATE_HOME/roundtable" && find . -path './login*' -type f | sort"#;
+    let before = lab.script(0, logins);
+    is_refused(&lab, 0, r#"ROUNDTABLE_SWARM=shop "$0" login --use staging"#, &["Unset"]);
+    assert!(before.contains("only-named") && lab.script(0, logins) == before, "{before}");
     assert_eq!(lab.get(0, "whose"), "shop");
     lab.output_of(0, &["login", "--switch", ticket.trim()]);
     assert_eq!(lab.get(0, "whose"), "staging");

@@ -240,7 +240,7 @@ fn an_export_that_lacks_keys_or_values_fails_and_empties_no_key() {
     lab.put(0, "a", "kept");
     for (export, code) in [
         (r#"{"kvs":[{"key":"YQ=="}]}"#, 1),
-        (r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#, 0),
+        (r#"{"kvs":[{"key":"Yg==","value":"aGk="}]} {"kvs":[{"key":"YQ=="}]}"#, 1),
         (r#"{"kvs":[{"key":"Yg==","value":"aGk="}],"more":true}"#, 1),
     ] {
         assert_eq!(
@@ -249,6 +249,8 @@ fn an_export_that_lacks_keys_or_values_fails_and_empties_no_key() {
             "{export}"
         );
     }
+    let whole = br#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#;
+    assert_eq!((lab.import(whole, &[]).code, &*lab.get(0, "a")), (Some(0), ""), "that key is really empty");
 }
 
 #[test]

@@ -15,7 +15,7 @@ const HOOK: &str = r#"mkdir running || touch overlap
 
 impl Lab {
     fn watches(&self, words: &str) -> Process {
-        self.start_script(0, "watch", &format!(r#"exec "$0" watch {words} -- sh -c '{HOOK}'"#))
+        self.start_script(0, "watch", &format!(r#"exec "$0" watch {words} --no-retry -- sh -c '{HOOK}'"#))
     }
 
     fn input_of_run(&self, number: usize) -> Vec<u8> {

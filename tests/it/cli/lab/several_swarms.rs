@@ -318,7 +318,7 @@ fn a_code_that_finds_nobody_advises_an_address_and_goes_on() {
     let Some(lab) = Lab::bridge(1) else { return };
     let mut login = lab.begin("login", &["login", "4-violin-harbor"]);
     within(LIMIT, "the advice, or the end", || {
-        (login.output().contains("--server ADDRESS") || login.try_ended().is_some()).then_some(())
+        (login.output().contains("CODE@ADDRESS") || login.try_ended().is_some()).then_some(())
     });
     assert!(!login.output().contains("not let in"), "{}", login.output());
 }

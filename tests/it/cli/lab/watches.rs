@@ -340,3 +340,46 @@ fn a_subscription_runs_its_command_with_each_message() {
         subscriber.output()
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_run_that_failed_is_repeated_with_its_input_and_does_not_count() {
+    let lab = one_node();
+    lab.script(0, r#""$0" put key old && echo old | "$0" dataset put file -"#);
+    let hook = r#"[ -e "$1.ready" ] && echo "got $(cat)$ROUNDTABLE_EVENT" || { cat >/dev/null; false; }"#;
+    let watches = [
+        ("key", "watch key --count 2", "got old"),
+        ("prefix", "watch --prefix k --count 2", r#"got {"key":"key","value":"old"}"#),
+        ("dataset", "watch --dataset file --count 2", "got old"),
+        ("members", "members --watch", "got listed"),
+    ];
+    let watches = watches.map(|(name, words, line)| {
+        (name, lab.start_script(0, name, &format!(r#"exec "$0" {words} -- sh -c '{hook}' - {name}"#)), line)
+    });
+    for (name, mut watch, line) in watches {
+        watch.says("trying again in", LIMIT);
+        fs::write(lab.file(&format!("{name}.ready")), "").expect("a file");
+        watch.says(line, LIMIT);
+        assert_eq!(watch.try_ended(), None, "{name}");
+    }
+
+    let mut failing = lab.begin("failing", &["watch", "key", "--count", "2", "--", "sh", "-c", "cat; false"]);
+    failing.says("trying again in 2s", LIMIT);
+    lab.put(0, "key", "new");
+    failing.ended(LIMIT);
+    assert!(failing.output().ends_with("newroundtable: the command failed for `key` (exit status: 1)\n"));
+}
+
+#[test]
+fn the_watch_of_a_key_shows_its_delete_but_not_its_absence_at_the_start() {
+    let lab = one_node();
+    let mut watch = lab.begin("watch", &["watch", "switch", "--count", "2"]);
+    lab.put(0, "switch", "on");
+    watch.says(": on", LIMIT);
+    lab.output_of(0, &["del", "switch"]);
+    assert!(
+        watch.ended(LIMIT).success() && watch.output().ends_with(": on\ndeleted\n"),
+        "{}",
+        watch.output()
+    );
+}

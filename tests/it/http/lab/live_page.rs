@@ -181,6 +181,86 @@ fn open_swarm(lab: &mut Lab, all: &[&str], last: &[&str]) -> Option<Browser> {
     Some(browser)
 }
 
+const LOCKS: &str = "document.getElementById('locks').innerText";
+const DATASETS: &str = "document.getElementById('datasets').innerText";
+
+#[test]
+#[ignore = "slow"]
+fn the_page_shows_waiters_and_copies_and_knows_no_holder_without_a_quorum() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = open_swarm(&mut lab, &[], &[]) else { return };
+    let _holder = lab.start_script(0, "holder", r#"exec "$0" lock a --shared --note ann -- cat"#);
+    browser.says(LOCKS, "the holder", |text| text.contains("held by ann (shared, token "));
+    let _waiter = lab.start_script(0, "waiter", r#"exec "$0" lock a --note bob -- cat"#);
+    browser.says(LOCKS, "the waiter", |text| text.contains("1 waiting: bob"));
+    lab.script(0, r#"seq 1000 | "$0" dataset put model -; "$0" put 'a  b' v --ttl 1h"#);
+    browser.says(DATASETS, "all copies", |text| text.contains("3 of 3 copies"));
+    browser.look_up("a  b");
+    let shown = browser.says(FOUND, "the key is found", |text| text.contains("owner"));
+    assert!(shown.contains("a  b") && shown.contains("time to live"), "{shown}");
+
+    // The row of the dead node moves to the top.
+    let (button, focused) =
+        ("[...document.querySelectorAll('#members button')]", "document.activeElement.innerText");
+    browser.value(&format!("{button}.find(it => it.innerText.includes('n2')).focus()"));
+    lab.kill(2);
+    browser.says(DATASETS, "a copy is missing", |text| text.contains("2 of 3 copies"));
+    browser.says(&format!("{button}[0].innerText"), "the row has moved", |text| text.contains("n2"));
+    assert!(browser.value(focused).as_str().unwrap().contains("n2"));
+    let select = "{ const text = [...document.querySelectorAll('#problems span')].map(it => it.firstChild)
+        .find(it => it.data?.includes('127.0.0.1')), at = text.data.indexOf('127.0.0.1');
+        getSelection().setBaseAndExtent(text, at, text, at + 9) }";
+    let problem = "document.querySelector('#problems li')?.textContent";
+    let before = browser.says(problem, "the problem", |text| text.contains("127.0.0.1"));
+    browser.value(select);
+    browser.says(problem, "the problem's time changes", |text| text != before);
+    assert_eq!(browser.value("getSelection().toString()"), "127.0.0.1");
+
+    lab.kill(1);
+    browser.alarms("Keys can't be read or written");
+    browser.says(LOCKS, "no holder is known", |text| text.contains("not known") && !text.contains("ann"));
+    browser.look(390, "light");
+    let lines = "document.getElementById('sentence').offsetHeight / parseFloat(getComputedStyle(document.getElementById('sentence')).lineHeight)";
+    assert!(browser.value(lines).as_f64() < Some(3.5));
+    browser.keep("outage");
+}
+
+#[test]
+#[ignore = "slow"]
+fn long_lists_are_sorted_counted_and_filtered_and_a_lost_dataset_is_red() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
+    lab.up_durable_with(0, &["--http", "127.0.0.1:0", "--partitions", "4"]);
+    let link = lab.link(0);
+    lab.ready(0);
+    let (url, token) = link.split_once("/#").expect("a link");
+    let curl = format!("curl -fsS -H 'Authorization: Bearer {token}'");
+    lab.script(0, &format!("{curl} -X PUT -d text '{url}/v1/datasets/d[001-107]'"));
+    lab.script(0, &format!("{curl} -X POST '{url}/v1/locks/l[001-108]?lease=10m'"));
+    browser.open(&link);
+    for (list, id, total) in [(DATASETS, "datasets", 107), (LOCKS, "locks", 108)] {
+        browser.says(list, "the list is counted", |text| text.ends_with(&format!("100 of {total}")));
+        let names =
+            browser.value(&format!("[...document.querySelectorAll('#{id} .key')].map(it => it.textContent)"));
+        assert_eq!(
+            names,
+            serde_json::json!(Vec::from_iter((1..=100).map(|it| format!("{}{it:03}", &id[..1]))))
+        );
+        browser.value(&format!(
+            "{{ const it = document.querySelector('#{id} input'); it.value = '107'; it.oninput() }}"
+        ));
+        browser.says(list, "the last is found", |text| {
+            text.contains("107\n") && text.ends_with(&format!("1 of {total}"))
+        });
+    }
+    browser.says(DATASETS, "the copy is counted", |text| text.contains("1 of 1 copy"));
+    browser.keep("lists");
+    std::fs::remove_dir_all(lab.data_dir(0).join("blocks")).unwrap();
+    browser.says("document.querySelector('#datasets .bad')?.textContent", "the loss", |text| {
+        text.starts_with("lost")
+    });
+}
+
 /// Imports so many keys, each with a value of so many bytes. Returns whether all were written.
 fn import(lab: &Lab, keys: usize, bytes: usize) -> bool {
     let line =

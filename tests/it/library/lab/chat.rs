@@ -235,14 +235,53 @@ fn without_a_quorum_the_chat_and_other_commands_say_what_did_not_happen() {
 fn news_appears_whatever_key_was_pressed_last() {
     let lab = one_node();
     let Some(mut chat) = lab.chat_in_terminal("ann") else { return };
-    for (number, keys) in ["\x1b", "/\t", "\x15/lo\t", "\x12", "\x16", "\x18", "\x1d"].into_iter().enumerate()
-    {
-        chat.types(keys);
-        lab.chat("bob", format!("news {number}\n").as_bytes());
-        chat.says(&format!("bob: news {number}"), LIMIT);
+    let mut bob = lab.start_script(0, "bob", r#"exec "$0" chat bob"#);
+    // Left out are the keys that end the line or the chat, or suspend it.
+    let with_ctrl = (0..0x20).filter(|key| !b"\x03\x04\n\r\x1a\x1c".contains(key)).map(|key| vec![key]);
+    let with_alt = (0..0x80).filter(|key| *key != 0x1a).map(|key| vec![0x1b, key]);
+    let others = ["/\t", "/lo\t", "\x1bé", "\x1b[15;2~"].map(Vec::from);
+    for (number, keys) in with_ctrl.chain(with_alt).chain(others).enumerate() {
+        chat.types_bytes(&[if keys.starts_with(b"/") { &[][..] } else { b"x" }, &keys].concat());
+        if matches!(keys[..], [0x1b] | [0x1b, 0x1b | b'[' | b'O']) {
+            // Only a pause tells these keys from the start of a longer sequence.
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+        bob.types(&format!("news {number}.\n"));
+        chat.says(&format!("bob: news {number}."), LIMIT);
+        // Some keys fill the line, so the next one is Ctrl-A, and Ctrl-K clears that text. If it is lost, the `x` stays.
+        chat.types(&format!("\x01\x0b/put key {number}.\r"));
+        within(LIMIT, &format!("the command after {keys:?} runs"), || {
+            (lab.cli(0, &["get", "key"]).out == format!("{number}.")).then_some(())
+        });
+        at_prompt(&chat, number + 2);
     }
-    chat.types("\x15whole\r/history\r");
-    chat.says("ann: whole", LIMIT);
+    assert!(!bob.output().contains("ann:"), "{}", bob.output());
+}
+
+#[test]
+fn two_chats_keep_each_others_history_and_sigterm_restores_the_terminal() {
+    let lab = one_node();
+    let (Some(mut ann), Some(mut bob)) = (lab.chat_in_terminal("ann"), lab.chat_in_terminal("bob")) else {
+        return;
+    };
+    for (chat, key) in [(&mut ann, "one"), (&mut bob, "two")] {
+        chat.types(&format!("/incr {key}\r"));
+        at_prompt(chat, 2);
+    }
+    let mut command = lab.command(0, Path::new("script"));
+    let line = r#"before=$(stty -g); sh -c 'echo $$ >id; exec "$PROGRAM" chat eve'; echo "code $?"
+        [ "$before" = "$(stty -g)" ] && echo restored"#;
+    command.args(["-qefc", line, "/dev/null"]).current_dir(lab.file(""));
+    command.env("PROGRAM", binary()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+    let mut eve = Process::spawn(command, &lab.file("eve"));
+    at_prompt(&eve, 1);
+    for key in ["two", "one"] {
+        eve.types("\x1b[A");
+        eve.says(&format!("/incr {key}"), LIMIT);
+    }
+    lab.script(0, "kill -TERM $(cat id)");
+    eve.says("restored", LIMIT);
+    assert!(eve.output().contains("\x1b[?2004l") && eve.output().contains("code 143"), "{}", eve.output());
 }
 
 #[test]
@@ -276,4 +315,19 @@ fn a_terminal_without_line_editing_has_news_and_the_guards() {
     chat.types("hello\n/history\n");
     chat.says("ann: hello", LIMIT);
     assert!(!chat.output().contains("ann: hidden") && !chat.output().contains('\x1b'), "{}", chat.output());
+}
+
+#[test]
+fn the_chat_takes_its_ticket_from_a_pipe() {
+    let line = r#""$0" ticket | { exec 3<&0; echo hello | "$0" chat ann --server @/dev/fd/3; }"#;
+    assert!(one_node().script(0, line).contains("ann: hello"));
+}
+
+#[test]
+fn a_name_like_a_mistyped_code_is_refused_with_both_choices() {
+    let lab = one_node();
+    let refused = lab.chat("4-voilin-harbor", b"hello\n");
+    assert!(refused.code == Some(2) && refused.err.contains("/nick"), "{refused:?}");
+    assert!(lab.chat("ann", b"/nick 2-violin-fans\nhello\n").out.contains("2-violin-fans: hello"));
+    assert!(lab.chat("2-fast-eddie", b"hello\n").out.contains("2-fast-eddie: hello"));
 }

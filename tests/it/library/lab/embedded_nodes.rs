@@ -281,7 +281,42 @@ fn the_examples_join_an_ordinary_swarm_by_its_ticket() {
         assert!(!server.output().contains("invitation code"), "{}", server.output());
     }
 
-    start("invited", &peer, &["4-violin-harbor"]).says("needs a ticket", LIMIT);
+    start("invited", &peer, &["4-voilin-harbor"]).says("mistyped invitation code", LIMIT);
+}
+
+#[test]
+fn one_long_code_lets_the_example_and_the_chat_in_without_multicast() {
+    if !example().exists() {
+        return skip("the examples are not built; `cargo build --examples` does that");
+    }
+    let Some(lab) = Lab::bridge(2) else { return };
+    for host in 0..3 {
+        lab.network().firewall(host, &["udp dport 5353 drop"]);
+    }
+    let start = |host, name: &str, arguments: &[&str]| {
+        let mut command = lab.command(host, &example());
+        command.args(arguments);
+        Process::spawn(command, &lab.file(name))
+    };
+    let mut ada = start(0, "ada", &["ada", "--lan"]);
+    let mut invite = |number| {
+        ada.types("/invite\n");
+        within(LIMIT, "there is a code", || {
+            let output = ada.output();
+            output
+                .lines()
+                .filter_map(|line| line.strip_prefix("* without multicast: "))
+                .nth(number)
+                .map(str::to_owned)
+        })
+    };
+    let mut bob = start(1, "bob", &["bob", &invite(0)]);
+    bob.says("here: ada", LIMIT);
+    let mut chat = lab.start_script(2, "eve", &format!(r#"exec "$0" chat {}"#, invite(1)));
+    chat.types("/put shared/menu soup\n");
+    chat.says("version", LIMIT);
+    ada.types("/get menu\n");
+    ada.says("soup", LIMIT);
 }
 
 #[test]

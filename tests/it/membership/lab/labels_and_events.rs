@@ -122,3 +122,31 @@ fn a_running_member_loses_and_regains_a_label_and_other_members_see_it() {
     assert_eq!(watch.output().lines().count(), 4, "{}", watch.output());
     lab.settled();
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_change_of_the_labels_outlasts_restarts_until_it_is_undone_or_its_option_changes() {
+    let mut lab = Lab::this_machine();
+    let directory = lab.file("data");
+    let start = |lab: &mut Lab, labels: &str| {
+        let directory = directory.to_str().unwrap();
+        lab.up(0, &["--partitions", "1", "--name", "oak", "--data-dir", directory, "--label", labels]);
+        lab.ready(0);
+        lab.json(0, &["members"]).unwrap()["members"][0]["labels"].to_string()
+    };
+    start(&mut lab, "role=web");
+    let said = lab.cli(0, &["label", "--unset", "role", "--unset", "rol", "--set", "note=disk"]);
+    assert!(said.err.contains("no label `rol`") && said.err.contains("--reset"), "{said:?}");
+    lab.kill(0);
+    assert_eq!(start(&mut lab, "rack=7,role=web"), r#"{"note":"disk","rack":"7"}"#);
+    lab.says(0, "a saved change");
+    assert!(lab.output_of(0, &["members", "--label", "role=web"]).contains("--reset"));
+    for (given, labels) in [("role=db", "db"), ("role=web", "web")] {
+        lab.terminate(0);
+        assert_eq!(start(&mut lab, given), format!(r#"{{"note":"disk","role":"{labels}"}}"#));
+    }
+    assert!(lab.output_of(0, &["label", "--reset"]).trim().ends_with("has the labels role=web"));
+    lab.terminate(0);
+    assert_eq!(start(&mut lab, "role=web"), r#"{"role":"web"}"#);
+    assert!(!lab.output_of(0, &["members"]).contains("--reset"));
+}

@@ -12,19 +12,20 @@ use indicatif::ProgressBar;
 use tokio::time::Instant;
 
 use super::collection;
-use super::line::{self, Shown};
+use super::line;
 use super::saved;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::os;
 use crate::output::entry::note_if_pattern;
 use crate::output::exit::{Code, Failure};
-use crate::output::listing::{ListingSpool, naming_live};
+use crate::output::listing::naming_live;
 use crate::output::progress::counting;
 use crate::output::render::{Output, ascii_json, harmless_json};
 use crate::output::spool::{spool, unwritten};
-use roundtable_client::internal::{ListOptions, Listing, Wanted, other_databases};
+use roundtable_client::internal::{ListOptions, Listing, ListingSpool, Shown, Wanted, other_databases};
 use roundtable_client::report::plural::counted;
+use roundtable_core::time::Clock;
 use roundtable_state_machine::collection::AnyEntry;
 use roundtable_state_machine::{Database, Key};
 
@@ -39,8 +40,9 @@ Examples:
   roundtable export user/ --from monday.rtb | roundtable import - --if-absent
   roundtable export --from monday.rtb --summary
 
-Each line has a key, its value and its remaining time to live, in the format that `import` reads. Bytes that are not \
-UTF-8 are in Base64. An export has no versions or fencing tokens; to save those, use `backup`.
+Each line has a key and its value, in the format that `import` reads. A key that expires also has its remaining time \
+to live, and the date of the export. Bytes that are not UTF-8 are in Base64. An export has no versions or fencing \
+tokens; to save those, use `backup`.
 
 An export from a swarm is a sorted, consistent snapshot. The output therefore begins only when all keys are fetched, \
 and a large export is buffered in a temporary file. Exit code 4: the keys kept changing until --timeout.")]
@@ -80,6 +82,8 @@ pub(super) struct Lines {
     out: io::BufWriter<Box<dyn io::Write>>,
     bar: ProgressBar,
     destination: Destination,
+    /// When the keys were listed; `None`: each is printed as it is read.
+    listed_unix_ms: Option<u64>,
 }
 
 /// Where the lines go.
@@ -116,7 +120,8 @@ impl Destination {
 impl Lines {
     pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> Result<(), Failure> {
         self.bar.inc((!shown.continues).into());
-        self.write(line::line(key, shown).map_err(io::Error::from)?)
+        let unix_ms = self.listed_unix_ms.unwrap_or_else(Clock::unix_ms);
+        self.write(line::line(key, shown, unix_ms).map_err(io::Error::from)?)
     }
 
     fn write(&mut self, line: String) -> Result<(), Failure> {
@@ -144,6 +149,7 @@ impl Command for Export {
             out: io::BufWriter::new(Box::new(io::stdout().lock())),
             bar,
             destination: Destination::standard(output),
+            listed_unix_ms: None,
         };
         let databases = self.database.clone().unwrap_or_else(|| Database::all().collect());
         let printed = if let Some(file) = &self.from {
@@ -176,13 +182,14 @@ impl Command for Export {
 }
 
 async fn list(client: &Client, wanted: &Wanted) -> Result<Listing<ListingSpool>, Failure> {
-    client.internal().of_all_kinds().internal().list_at_one_moment(wanted, ListingSpool::default).await
+    Ok(client.internal().list_spooled(wanted).await?)
 }
 
 /// Prints nothing until it has all keys of one moment.
 async fn print(client: &Client, wanted: &Wanted, lines: &mut Lines) -> Result<(), Failure> {
     let listing = list(client, wanted).await.map_err(naming_live)?;
     if !listing.may_have_large_collection() {
+        lines.listed_unix_ms = Some(Clock::unix_ms());
         for found in listing {
             let (key, entry) = found?;
             let AnyEntry { kind, value, ttl_ms, .. } = entry.into();
@@ -221,15 +228,18 @@ async fn complete(
     loop {
         let file = spool()?;
         let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
-        let mut lines = Lines { out, bar: ProgressBar::hidden(), destination: Destination::Spool };
+        let listed_unix_ms = Some(Clock::unix_ms());
+        let mut lines =
+            Lines { out, bar: ProgressBar::hidden(), destination: Destination::Spool, listed_unix_ms };
         let cause = loop {
             let Some((key, entry)) = listing.next().transpose()? else {
                 return lines.flush().map(|()| (file, lines.bar.position()));
             };
             note(&key.name);
-            let entry = entry.into();
-            if !collection::read_listed(client, &key, &entry, |shown| lines.print(&key, shown)).await? {
-                break collection::changed(&key, &entry);
+            let entry: AnyEntry = entry.into();
+            if !client.internal().read_listed_in_parts(&key, &entry, |shown| lines.print(&key, shown)).await?
+            {
+                break collection::changed(&key, entry.kind);
             }
         };
         if *until.get_or_insert(Instant::now() + client.internal().deadline()) <= Instant::now() {
@@ -248,7 +258,9 @@ async fn print_live(
     lines: &mut Lines,
 ) -> Result<(), Failure> {
     let mut print = async |key: Key, entry: AnyEntry| {
-        collection::read(client, &key, &entry, |shown| lines.print(&key, shown)).await
+        let is_whole =
+            client.internal().read_in_parts(&key, &entry, |shown| lines.print(&key, shown)).await?;
+        if is_whole { Ok(()) } else { Err(Failure::other(collection::changed(&key, entry.kind))) }
     };
     if database.is_none_or(|only| only == Database::FIRST) {
         let mut entries = client
@@ -258,7 +270,7 @@ async fn print_live(
             print(name.into(), entry).await?;
         }
     }
-    let mut entries = other_databases(client, prefix, database, None);
+    let mut entries = other_databases(client, &Wanted { database, ..Wanted::prefix(prefix) }, None);
     while let Some((key, entry)) = entries.try_next().await? {
         print(key, entry.into()).await?;
     }

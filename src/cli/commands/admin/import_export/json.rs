@@ -20,7 +20,7 @@ use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
 use crate::output::render::visible;
-use roundtable_client::backup::MAGIC;
+use roundtable_client::backup::{MAGIC, TimeOff};
 use roundtable_core::text::Reader;
 use roundtable_state_machine::Key;
 use roundtable_state_machine::logged::Kind;
@@ -36,7 +36,12 @@ const NO_JSON: [(&[u8], &str); 3] = [(b"REDIS0", REDIS_DUMP), (b"VALKEY0", REDIS
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Gives all keys of an input to `sink`. An error has this name of the input, and the line.
-pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Result<(), String> {
+pub(super) fn read(
+    name: &str,
+    input: impl Read + Send,
+    time_off: TimeOff,
+    sink: Sink<'_>,
+) -> Result<(), String> {
     let unreadable = |error: io::Error| format!("{name}: {error}");
     let mut text = BufReader::with_capacity(BUFFER_BYTES, Reader::new(input).map_err(unreadable)?);
     let first = text.fill_buf().map_err(unreadable)?;
@@ -48,7 +53,9 @@ pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Resul
         sink,
         position,
         object_line: None,
+        time_off,
         expiring: None,
+        expired: None,
         is_etcd: false,
         others: OtherStores::default(),
     };
@@ -75,6 +82,8 @@ pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Resul
             let line = keys.object_line.unwrap_or(position.line.get());
             return Err(format!("{name}, line {line}: {}", explained(&error, start)));
         }
+        // The next array may be the output of `--keys-only`, although this one had values.
+        keys.others.end_etcd(keys.sink)?;
     }
 }
 
@@ -148,8 +157,11 @@ struct JsonKeys<'a> {
     position: &'a TextPosition,
     /// Where the object begins that is being read.
     object_line: Option<usize>,
+    time_off: TimeOff,
     /// The last collection, if it has a time to live: only its first line says so.
     expiring: Option<Key>,
+    /// The last key, if that time has ended.
+    expired: Option<Key>,
     /// Whether this is within `kvs`.
     is_etcd: bool,
     others: OtherStores,
@@ -222,7 +234,15 @@ impl JsonKeys<'_> {
     }
 
     /// Passes on a key as `export` prints it.
-    fn own(&mut self, record: Record) -> Result<(), String> {
+    fn own(&mut self, mut record: Record) -> Result<(), String> {
+        let age = self.time_off.since_date(record.exported_unix_ms);
+        if record.continues && self.expired.as_ref() == Some(&record.key) {
+            return Ok(());
+        } else if record.ttl_ms.as_mut().is_some_and(|left| !age.shorten(left)) {
+            self.expired = Some(record.key);
+            return (self.sink)(SourceItem::Expired);
+        }
+        self.expired = None;
         if record.kind == Kind::String && record.key.check().is_ok() {
             return string(record, self.sink);
         }
@@ -245,20 +265,19 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
+    use roundtable_core::time::Clock;
     use roundtable_state_machine::logged::Change;
 
     fn found(input: impl Read + Send) -> Result<Vec<String>, String> {
         let mut all = Vec::new();
-        read("file", input, &mut |found| {
+        read("file", input, TimeOff::Counted, &mut |found| {
             all.push(match found {
-                SourceItem::Write(ImportWrite {
-                    key, change: Change::Put { value, .. }, if_absent, ..
-                }) => {
-                    let sign = if if_absent { "?=" } else { "=" };
-                    format!("{}{sign}{}", key.name.escape_ascii(), value.escape_ascii())
+                SourceItem::Write(ImportWrite { key, change: Change::Put { value, .. }, .. }) => {
+                    format!("{}={}", key.name.escape_ascii(), value.escape_ascii())
                 }
                 SourceItem::Write(write) => panic!("{write:?}"),
                 SourceItem::LeftOut(key, _) => format!("without {}", named(&key)),
+                SourceItem::Expired => "expired".to_owned(),
                 SourceItem::Lacking(why) => format!("lacking: {why}"),
                 SourceItem::Note(text) => text,
             });
@@ -273,6 +292,47 @@ mod tests {
         let array = format!("[{}]\n[]", lines.replace("\n\n", ","));
         for text in [lines, &array, &lines.replace(',', ",\r\n  "), &array.replace(',', ",\n\t")] {
             assert_eq!(found(text.as_bytes()).unwrap(), ["a=aGk=", "b="], "{text}");
+        }
+    }
+
+    #[test]
+    fn the_time_since_an_export_counts_unless_it_is_ignored() {
+        let date = format!(r#""exported_unix_ms":{}"#, Clock::unix_ms() - 3_600_000);
+        let text = format!(
+            r#"{{"key":"list","kind":"list","items":["a"],"ttl_ms":5000,{date}}}
+            {{"key":"list","kind":"list","items":["b"],"continues":true}}
+            {{"key":"alive","value":"","ttl_ms":7200000,{date}}}
+            {{"key":"undated","value":"","ttl_ms":5000}}"#
+        );
+        let left = |time_off| {
+            let mut all = Vec::new();
+            let mut note = |found| {
+                all.push(match found {
+                    SourceItem::Write(ImportWrite { change: Change::Put { ttl_ms, .. }, .. }) => ttl_ms,
+                    SourceItem::Expired => Some(0),
+                    _ => None,
+                });
+                Ok(())
+            };
+            read("file", text.as_bytes(), time_off, &mut note).unwrap();
+            all
+        };
+        assert!(matches!(left(TimeOff::Counted)[..], [Some(0), Some(1..=3_600_000), Some(5000)]));
+        assert_eq!(left(TimeOff::Ignored), [None, None, Some(7_200_000), Some(5000)]);
+    }
+
+    #[test]
+    fn the_values_of_one_response_of_etcd_prove_nothing_about_the_next() {
+        let (full, bare) =
+            (r#"{"key":"YQ==","mod_revision":2,"value":"aGk="}"#, r#"{"key":"Yg==","mod_revision":2}"#);
+        assert_eq!(found(format!("[{full},{bare}]").as_bytes()).unwrap(), ["a=hi", "b="]);
+        let blank = bare.replace('}', r#","value":""}"#);
+        for text in [
+            format!("[{full}][{bare}]"),
+            format!("{full}{bare}"),
+            format!(r#"[{{"kvs":[{full}]}},{{"kvs":[{blank}]}}]"#),
+        ] {
+            assert_eq!(found(text.as_bytes()).unwrap(), ["a=hi", "without `b`"], "{text}");
         }
     }
 
@@ -321,8 +381,7 @@ mod tests {
             [&keys[..], &["`app/marked` is imported without its flags, 42", "app/marked=x"]].concat()
         );
         let printed = include_bytes!("../../../testdata/etcd.json");
-        let empty = "`app/empty` has no value: it is imported as empty, unless it exists";
-        let expected = [keys[0], empty, "app/empty?=", keys[2], "without `app/leased`"];
+        let expected = [&keys[..], &["without `app/leased`"]].concat();
         let parsed: Value = serde_json::from_slice(printed).unwrap();
         for text in [&printed[..], format!("{parsed:#}").as_bytes(), parsed["kvs"].to_string().as_bytes()] {
             assert_eq!(found(text).unwrap(), expected);
@@ -377,13 +436,10 @@ mod tests {
                 &["a=hi", "without `b`"][..],
             ),
             (r#"[{"key":"YQ==","mod_revision":2}]"#, &["without `a`"]),
-            (
-                r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#,
-                &["`a` has no value", "a?=", "b=hi"],
-            ),
+            (r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#, &["a=", "b=hi"]),
             (r#"{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true,"count":2}"#, &["a=hi", "lacking"]),
             (r#"{"header":{"revision":2},"count":2}"#, &["lacking"]),
-            (r#"{"key":"a","flags":0,"value":null}"#, &["`a` has no value", "a?="]),
+            (r#"{"key":"a","flags":0,"value":null}"#, &["a="]),
             (&oversized, &["without `a`", "b=hi"]),
             (&["one", "one", "two"].map(namespaced).concat(), &["a=hi", "a=hi", "without `a`"]),
         ] {

@@ -1,7 +1,7 @@
 //! One key as one line of JSON. No I/O.
 //!
 //! ```text
-//! {"key":"greeting","value":"hello","ttl_ms":60000}
+//! {"key":"greeting","value":"hello","ttl_ms":60000,"exported_unix_ms":1800000000000}
 //! {"key":"picture","value":"iVBORw==","value_encoding":"base64"}
 //! {"key":"user/ann","kind":"hash","items":["role","admin"]}
 //! {"key":"scores","database":3,"kind":"zset","items":["ann","7.5"]}
@@ -19,34 +19,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::record::Record;
+use roundtable_client::internal::Shown;
 use roundtable_state_machine::collection::{Head, Score, id_text, parse_id, split_id};
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::{Database, Key, MAX_VALUE_BYTES, joined, strings};
 
 /// Longest line, in bytes: JSON takes up to six for one.
 pub(super) const MAX_LINE_BYTES: usize = 8 * MAX_VALUE_BYTES;
-
-/// What one line shows of a key.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Shown<'a> {
-    pub(super) kind: Kind,
-    /// A string, or elements in their flat form, without the head of a stream.
-    pub(super) value: &'a [u8],
-    pub(super) head: Option<Head>,
-    pub(super) ttl_ms: Option<u64>,
-    pub(super) continues: bool,
-}
-
-impl<'a> Shown<'a> {
-    /// All of a key.
-    pub(super) fn whole(kind: Kind, mut value: &'a [u8], ttl_ms: Option<u64>) -> Self {
-        let head = strings(value).next().filter(|_| kind == Kind::Stream);
-        if let Some(head) = head {
-            value = &value[1 + head.len()..];
-        }
-        Self { kind, value, head: head.and_then(Head::decode), ttl_ms, continues: false }
-    }
-}
 
 /// A misspelt member is refused: `"ttl"` must not make a key that stays for ever.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -74,6 +53,9 @@ struct RecordJson {
     value_encoding: BytesEncoding,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_ms: Option<u64>,
+    /// When that time to live was left. Other lines have no date, so that two exports of the same keys are equal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exported_unix_ms: Option<u64>,
     /// `scan --format json` prints it. An imported key gets a new one.
     #[serde(rename = "version", skip_serializing)]
     _version: Option<u64>,
@@ -119,8 +101,8 @@ impl BytesEncoding {
     }
 }
 
-/// The line of a key, without its end.
-pub(super) fn line(key: &Key, shown: Shown<'_>) -> serde_json::Result<String> {
+/// The line of a key that was read at this date, without its end.
+pub(super) fn line(key: &Key, shown: Shown<'_>, unix_ms: u64) -> serde_json::Result<String> {
     let encoding = match shown.kind {
         Kind::String => BytesEncoding::of([shown.value]),
         Kind::SortedSet => BytesEncoding::of(strings(shown.value).map(|element| Score::split(element).1)),
@@ -129,11 +111,16 @@ pub(super) fn line(key: &Key, shown: Shown<'_>) -> serde_json::Result<String> {
         }
         Kind::Hash | Kind::List | Kind::Set => BytesEncoding::of(strings(shown.value)),
     };
-    let line = encoded(key, shown, encoding)?;
-    if line.len() < MAX_LINE_BYTES { Ok(line) } else { encoded(key, shown, BytesEncoding::Base64) }
+    let line = encoded(key, shown, unix_ms, encoding)?;
+    if line.len() < MAX_LINE_BYTES { Ok(line) } else { encoded(key, shown, unix_ms, BytesEncoding::Base64) }
 }
 
-fn encoded(key: &Key, shown: Shown<'_>, value_encoding: BytesEncoding) -> serde_json::Result<String> {
+fn encoded(
+    key: &Key,
+    shown: Shown<'_>,
+    unix_ms: u64,
+    value_encoding: BytesEncoding,
+) -> serde_json::Result<String> {
     let key_encoding = BytesEncoding::of([&key.name[..]]);
     let text = |bytes| value_encoding.encode(bytes);
     let mut line = RecordJson {
@@ -145,6 +132,7 @@ fn encoded(key: &Key, shown: Shown<'_>, value_encoding: BytesEncoding) -> serde_
         continues: shown.continues,
         value_encoding,
         ttl_ms: shown.ttl_ms.map(|left| left.max(1)),
+        exported_unix_ms: shown.ttl_ms.and(Some(unix_ms)),
         ..RecordJson::default()
     };
     let elements = strings(shown.value);
@@ -198,7 +186,7 @@ pub(super) fn parse_start(text: &[u8]) -> Option<(Record, usize)> {
 fn record(line: RecordJson) -> Result<Record, String> {
     let kind = line.kind.as_deref().unwrap_or("string");
     let kind = Kind::named(kind.as_bytes()).ok_or_else(|| format!("`{kind}` is no kind of value"))?;
-    let RecordJson { value_encoding: encoding, ttl_ms, continues, .. } = line;
+    let RecordJson { value_encoding: encoding, ttl_ms, exported_unix_ms, continues, .. } = line;
     let elements = match (kind, line.value, line.items, line.entries) {
         (Kind::String, Some(value), None, None) if !continues && line.head.is_none() => {
             vec![encoding.decode("the value", value)?]
@@ -225,7 +213,16 @@ fn record(line: RecordJson) -> Result<Record, String> {
         return Err("`ttl_ms` is 0: leave it out for a key that never expires".to_owned());
     }
     let key = line.database.unwrap_or_default().key(line.key_encoding.decode("the key", line.key)?);
-    Ok(Record { key, kind, elements, head, ttl_ms, continues, is_open: kind != Kind::String })
+    Ok(Record {
+        key,
+        kind,
+        elements,
+        head,
+        ttl_ms,
+        exported_unix_ms,
+        continues,
+        is_open: kind != Kind::String,
+    })
 }
 
 fn elements(kind: Kind, items: Vec<String>, encoding: BytesEncoding) -> Result<Vec<Vec<u8>>, String> {
@@ -310,8 +307,9 @@ mod tests {
         #[test]
         fn a_key_survives_its_line(key in bytes(), (kind, value) in values(), ttl_ms in prop::option::of(1..u64::MAX)) {
             let key = Key::from(key);
-            let line = line(&key, Shown::whole(kind, &value, ttl_ms)).unwrap();
+            let line = line(&key, Shown::whole(kind, &value, ttl_ms), 7).unwrap();
             prop_assert!(!line.contains('\n'));
+            prop_assert_eq!(line.ends_with(r#","exported_unix_ms":7}"#), ttl_ms.is_some());
             prop_assert_eq!(written(&line), Ok((key, kind, value, ttl_ms)));
         }
     }
@@ -321,7 +319,7 @@ mod tests {
         let value = vec![0; MAX_VALUE_BYTES];
         for (kind, value) in [(Kind::String, &value), (Kind::List, &joined([&value, &value]))] {
             assert!(
-                line(&[0; MAX_KEY_BYTES].into(), Shown::whole(kind, value, None)).unwrap().len()
+                line(&[0; MAX_KEY_BYTES].into(), Shown::whole(kind, value, None), 0).unwrap().len()
                     < MAX_LINE_BYTES
             );
         }
@@ -337,7 +335,7 @@ mod tests {
             r#"{"key":"k","kind":"stream","entries":[],"head":["5-1",3,"5-1"]}"#,
         ] {
             let (key, kind, value, ttl_ms) = written(text).unwrap();
-            assert_eq!(line(&key, Shown::whole(kind, &value, ttl_ms)).unwrap(), text);
+            assert_eq!(line(&key, Shown::whole(kind, &value, ttl_ms), 0).unwrap(), text);
         }
     }
 

@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 
 use super::line::BytesEncoding::Base64;
 use super::queue::{Sink, SourceItem};
-use super::record::{ImportWrite, Record};
+use super::record::Record;
 use super::writer::named;
 use roundtable_state_machine::Key;
 
@@ -20,6 +20,8 @@ const MORE_KEYS: &str = "etcd has more keys than it has printed: ask it without 
 pub(super) struct ConsulKey {
     key: String,
     flags: u64,
+    /// It must be there, but Consul writes an empty value as `null`.
+    #[serde(deserialize_with = "Option::deserialize")]
     value: Option<String>,
     #[serde(default)]
     partition: String,
@@ -99,11 +101,12 @@ impl OtherStores {
     pub(super) fn etcd_key(&mut self, found: EtcdKey, sink: Sink<'_>) -> Result<(), String> {
         let key = Base64.decode("the key from etcd", found.key)?.into();
         self.printed += 1;
-        if found.value.is_some() {
+        let value = found.value.filter(|value| !value.is_empty());
+        if value.is_some() {
             self.has_values = true;
             self.without_value.drain(..).try_for_each(|key| empty(key, sink))?;
         }
-        match found.value {
+        match value {
             _ if found.lease.is_some() => {
                 let why = "it ends with a lease, whose time etcd doesn't print; without `lease`, it would stay for ever";
                 sink(SourceItem::LeftOut(key, why.to_owned()))
@@ -141,8 +144,9 @@ impl OtherStores {
     }
 
     /// Leaves out the keys of an answer that had no value at all.
-    fn end_etcd(&mut self, sink: Sink<'_>) -> Result<(), String> {
-        let why = "etcd has printed no values: ask it without --keys-only";
+    pub(super) fn end_etcd(&mut self, sink: Sink<'_>) -> Result<(), String> {
+        let why =
+            "no key of its response has a value: ask etcd without --keys-only, and import whole responses";
         self.has_values = false;
         self.without_value.drain(..).try_for_each(|key| sink(SourceItem::LeftOut(key, why.to_owned())))
     }
@@ -157,14 +161,6 @@ pub(super) fn string(record: Record, sink: Sink<'_>) -> Result<(), String> {
     }
 }
 
-/// Creates a key whose entry has no value. It overwrites nothing.
 fn empty(key: Key, sink: Sink<'_>) -> Result<(), String> {
-    sink(SourceItem::Note(format!(
-        "{} has no value: it is imported as empty, unless it exists",
-        named(&key)
-    )))?;
-    string(Record::string(key, Vec::new(), None), &mut |item| match item {
-        SourceItem::Write(write) => sink(SourceItem::Write(ImportWrite { if_absent: true, ..write })),
-        other => sink(other),
-    })
+    string(Record::string(key, Vec::new(), None), sink)
 }

@@ -15,7 +15,9 @@ pub(super) enum SourceItem {
     Write(ImportWrite),
     /// A key that is not imported, and why.
     LeftOut(Key, String),
-    /// The source lacks keys that it cannot name, and why.
+    /// A key whose time to live has ended since its export.
+    Expired,
+    /// The source lacks keys that it cannot name, or parts of keys, and why.
     Lacking(String),
     /// Something that the user should know.
     Note(String),
@@ -29,6 +31,7 @@ impl SourceItem {
         let bytes = match self {
             Self::Write(write) => write.bytes(),
             Self::LeftOut(key, why) => key.name.len() + why.len(),
+            Self::Expired => 0,
             Self::Lacking(text) | Self::Note(text) => text.len(),
         };
         u32::try_from(bytes.min(MAX_ROUND_BYTES)).expect("a round is small")

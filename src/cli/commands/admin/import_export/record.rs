@@ -18,6 +18,8 @@ pub(super) struct Record {
     pub(super) elements: Vec<Vec<u8>>,
     pub(super) head: Option<Head>,
     pub(super) ttl_ms: Option<u64>,
+    /// The date from which the time to live counts; `None`: now.
+    pub(super) exported_unix_ms: Option<u64>,
     /// Whether it adds to an earlier record.
     pub(super) continues: bool,
     /// Whether a later record may add to it.

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::json;
-use tokio::fs::File;
 
 use super::export::Lines;
-use super::line::Shown;
 use crate::commands::admin::backup::{BackupDetailsJson, BackupJson, contents, warn_if_stale};
 use crate::commands::admin::restore::note_expired;
+use crate::local::backup_file::{open, unreadable, verified};
 use crate::output::exit::Failure;
-use crate::output::progress::copying;
-use crate::output::render::{Output, visible};
-use roundtable_client::FileError;
-use roundtable_client::backup::{BackupContents, BackupMethod, BackupReader, TimeOff};
+use crate::output::render::{Output, note, printable, visible};
+use roundtable_client::backup::{BackupContents, BackupMethod, TimeOff};
+use roundtable_client::internal::Shown;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units::first_few;
 use roundtable_core::dataset::SCRIPT_PREFIX;
 use roundtable_state_machine::logged::Kind;
 use roundtable_state_machine::{Database, Imported};
@@ -49,7 +48,22 @@ pub(super) async fn print(
     if !ignore_time_off {
         note_expired(reader.contents().taken_ms.map(|_| expired));
     }
+    note_datasets(reader.dataset_names(prefix).await.map_err(|error| unreadable(path, &error))?);
     Ok(())
+}
+
+/// Whoever brings a prefix back must learn that its datasets are still missing.
+fn note_datasets(mut names: Vec<Vec<u8>>) {
+    names.retain(|name| !name.starts_with(SCRIPT_PREFIX.as_bytes()));
+    names.sort();
+    if !names.is_empty() {
+        note(&format!(
+            "an export has only keys, so it leaves out {} of the backup: {}. To read one, run `roundtable dataset get \
+             NAME FILE --from BACKUP`.",
+            counted(names.len(), "dataset"),
+            first_few(names.iter().map(|name| format!("`{}`", printable(name)))).join(", ")
+        ));
+    }
 }
 
 /// The `pieces` of a large collection wait for its last item, which has the time to live.
@@ -101,7 +115,7 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
             *kinds.entry(kind.name()).or_default() += 1;
         }
     }
-    let scripts = reader.count_datasets(SCRIPT_PREFIX.as_bytes()).await.map_err(unreadable)?;
+    let scripts = reader.dataset_names(SCRIPT_PREFIX.as_bytes()).await.map_err(unreadable)?.len() as u64;
     let keys = kinds.values().sum::<u64>();
     let datasets = reader.index.datasets.len() as u64 - scripts;
     let header = reader.header();
@@ -154,22 +168,4 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
 
 fn taken_at(unix_ms: u64) -> Option<chrono::DateTime<chrono::Utc>> {
     chrono::DateTime::from_timestamp(i64::try_from(unix_ms / 1000).ok()?, 0)
-}
-
-async fn open(path: &Path) -> Result<File, Failure> {
-    if path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
-        return Err(Failure::other("a backup is read more than once: save it to a file first"));
-    }
-    File::open(path).await.map_err(|error| unreadable(path, &error.into()))
-}
-
-async fn verified(file: &mut File) -> Result<BackupReader<'_, File>, FileError> {
-    let bar = copying(Some(file.metadata().await?.len()));
-    let mut reader = BackupReader::begin(file).await?;
-    reader.verify(|bytes| bar.set_position(bytes)).await?;
-    Ok(reader)
-}
-
-fn unreadable(path: &Path, error: &FileError) -> Failure {
-    Failure::other(format!("{}: {error}", path.display()))
 }

@@ -1,6 +1,6 @@
 //! Gives the keys of an import to the client's batches, and counts what becomes of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use indicatif::ProgressBar;
@@ -22,8 +22,9 @@ pub(super) struct ImportTally {
     pub(super) written: u64,
     pub(super) kept: u64,
     pub(super) left_out: u64,
-    /// Why the source lacks further keys, if it does.
-    pub(super) lacking: Option<String>,
+    pub(super) expired: u64,
+    /// What else the import lacks.
+    pub(super) lacking: BTreeSet<String>,
     /// Collections that were begun, and may lack elements because of the failure.
     pub(super) incomplete: Vec<Key>,
     pub(super) failure: Option<Failure>,
@@ -79,9 +80,10 @@ impl ImportWriter {
     fn report(&self, found: SourceItem) -> Option<ImportWrite> {
         match found {
             SourceItem::Write(write) => {
-                return Some(ImportWrite { if_absent: write.if_absent || self.if_absent, ..write });
+                return Some(ImportWrite { if_absent: self.if_absent, ..write });
             }
-            SourceItem::Lacking(why) => lock(&self.tally).lacking = Some(why),
+            SourceItem::Expired => lock(&self.tally).expired += 1,
+            SourceItem::Lacking(why) => drop(lock(&self.tally).lacking.insert(why)),
             SourceItem::Note(text) => self.bar.suspend(|| note(&text)),
             SourceItem::LeftOut(key, why) => {
                 lock(&self.tally).left_out += 1;

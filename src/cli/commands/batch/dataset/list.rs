@@ -1,12 +1,13 @@
 //! `dataset list`.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use futures::TryStreamExt as _;
 use serde_json::Value;
 
+use super::note_if_pattern;
 use crate::commands::Command;
 use crate::commands::batch::copies;
 use crate::connect::{Target, connect};
@@ -20,30 +21,37 @@ use roundtable_core::dataset::DatasetSummary;
 /// How long a member has to say which blocks it holds.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 
-/// List all datasets
+/// List datasets
 #[derive(Debug, Args)]
 #[command(after_help = "\
 COPIES is `complete`, `lacking` if some blocks have fewer copies than the running nodes should hold, or `unreadable` \
 if no running node has some block. It is `-` for temporary datasets, and if the nodes could not be asked. A new \
-dataset may lack copies for a few seconds.")]
-pub(super) struct List {}
+dataset may lack copies for a few seconds. FEWEST is the lowest number of copies of any block.")]
+pub(super) struct List {
+    /// Only the datasets whose names begin with this
+    prefix: Option<OsString>,
+}
 
 impl Command for List {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let mut datasets: Vec<_> = session.client.datasets().try_collect().await?;
-        datasets.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let prefix = self.prefix.map_or_default(OsString::into_encoded_bytes);
+        let datasets = session.client.internal().datasets_with(&prefix).await?;
+        if datasets.is_empty() {
+            note_if_pattern(&prefix);
+        }
         let nodes: Vec<_> =
             session.client.internal().known_view().await?.holders().map(|member| member.node).collect();
         let census = Census::of(&session.client, &datasets, &nodes, Evidence::Index, RESPONSE_LIMIT).await;
         let flawed: Option<BTreeMap<_, _>> =
-            census.ok().map(|census| census.flawed.into_iter().map(|it| (it.id, it)).collect());
+            census.as_ref().ok().map(|census| census.flawed.iter().map(|it| (it.id, it)).collect());
+        let fewest = |id| *census.as_ref().ok()?.copies.get(&id)?;
         let state = |name: &[u8], id| {
-            Some(copies::state(flawed.as_ref().filter(|_| !is_temporary(name, id))?.get(&id)))
+            Some(copies::state(flawed.as_ref().filter(|_| !is_temporary(name, id))?.get(&id).copied()))
         };
         let text = || {
             let mut table =
-                Table::new(&["NAME", "RECORDS", "BYTES", "BLOCKS", "FORMAT", "COPIES", "VERSION"]);
+                Table::new(&["NAME", "RECORDS", "BYTES", "BLOCKS", "FORMAT", "COPIES", "VERSION", "FEWEST"]);
             for (name, dataset) in &datasets {
                 let DatasetSummary { id, format, blocks, records, bytes } = dataset.summary;
                 table.row([
@@ -54,6 +62,7 @@ impl Command for List {
                     format.to_string(),
                     state(name, id).unwrap_or("-").to_owned(),
                     dataset.version.to_string(),
+                    fewest(id).map_or_else(|| "-".to_owned(), |count| count.to_string()),
                 ]);
             }
             table.render(output)
@@ -62,6 +71,7 @@ impl Command for List {
             let rows = datasets.iter().map(|(name, dataset)| {
                 let mut row = with_bytes(&dataset_json(dataset.version, &dataset.summary), "name", name);
                 row["copies"] = state(name, dataset.summary.id).into();
+                row["fewest_copies"] = fewest(dataset.summary.id).into();
                 row
             });
             Value::Array(rows.collect())

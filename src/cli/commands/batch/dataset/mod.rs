@@ -9,8 +9,9 @@ use clap::{Args, Subcommand};
 
 use crate::commands::Command;
 use crate::connect::Target;
+use crate::output::entry::pattern_hint;
 use crate::output::exit::Failure;
-use crate::output::render::Output;
+use crate::output::render::{Output, note};
 
 /// Store and read data larger than a value
 #[derive(Debug, Args)]
@@ -35,5 +36,12 @@ impl Command for Dataset {
             Sub::List(list) => list.run(target, output).await,
             Sub::Del(del) => del.run(target, output).await,
         }
+    }
+}
+
+/// Explains why no dataset has this prefix, if it looks like a pattern.
+fn note_if_pattern(prefix: &[u8]) {
+    if let Some(hint) = pattern_hint(prefix, "roundtable dataset list") {
+        note(&hint);
     }
 }

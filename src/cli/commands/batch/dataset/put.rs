@@ -6,16 +6,17 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
-use crate::commands::batch::copy::{open, size_text, timed_json, upload};
+use crate::commands::batch::copy::{Content, open, timed_json, upload};
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
+use roundtable_client::DatasetError;
 use roundtable_client::report::json::{merged, version_json};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_compute::table::InputKind;
-use roundtable_core::dataset::Format;
+use roundtable_core::dataset::{Format, MAX_DATASET_BYTES};
 use roundtable_core::id::Version;
 
 /// Write a dataset
@@ -62,6 +63,9 @@ fn parse_format(text: &str) -> Result<Format, &'static str> {
 impl Command for Put {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let input = open(&self.file)?;
+        if input.length().is_some_and(|length| length > MAX_DATASET_BYTES) {
+            return Err(DatasetError::TooLong.into());
+        }
         let session = connect(target).await?;
         let start = Instant::now();
         let dataset = session.client.dataset(&self.name.0[..]);
@@ -72,7 +76,8 @@ impl Command for Put {
             None => dataset.create(format).await?,
         };
         let writer = if self.stored_as.is_none() { writer.or_bytes() } else { writer };
-        let (version, summary) = upload(writer, input).await?;
+        let mut content = Content::default();
+        let (version, summary) = upload(writer, input, |piece| content.look_at(piece)).await?;
         let is_table = |name: &[u8]| InputKind::of_name(name).is_table();
         if summary.format == Format::Lines
             && is_table(self.file.as_os_str().as_encoded_bytes())
@@ -84,7 +89,8 @@ impl Command for Put {
         output.answer(
             || {
                 let blocks = counted(summary.blocks, "block");
-                let stored = format!("{} in {blocks}, in {}", size_text(&summary), units::duration(took));
+                let stored =
+                    format!("{} in {blocks}, in {}", content.size_text(&summary), units::duration(took));
                 if self.replace || self.if_version.is_some() {
                     format!("{stored}; version {version}")
                 } else {

@@ -7,7 +7,7 @@ use crate::commands::batch::location::{Input, Location, Passage};
 use crate::commands::batch::table::{TableOptions, format_of_rows};
 use crate::output::exit::{Code, Failure};
 use roundtable_compute::sort::Key;
-use roundtable_compute::table::{By, Compare, Converter, Purpose};
+use roundtable_compute::table::{By, Characters, Compare, Converter, Purpose};
 use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 
@@ -73,11 +73,14 @@ impl Call {
             format => format,
         };
         // The other programs print rows, which get their bytes back, or a number.
-        let needs_characters = match &*self.name {
-            "grep" => !self.arguments.iter().all(|text| text.is_ascii()),
-            name => matches!(name, "word-count" | "frequency"),
+        let characters = match &*self.name {
+            "grep" if !self.arguments.iter().all(|text| text.is_ascii()) => Characters::OfAll,
+            "word-count" | "frequency" => Characters::OfCells,
+            _ => Characters::Unneeded,
         };
-        let converter = Converter::new(reading, purpose, by).needing_characters(needs_characters).into();
+        let splits_lines = self.name == "word-count" || (self.name == "top" && by.is_empty());
+        let converter = Converter::new(reading, purpose, by).needing_characters(characters);
+        let converter = converter.splitting_lines(splits_lines).into();
         Ok(Passage::Converted { inputs, converter, are_rows, format: format.unwrap_or(usual) })
     }
 }

@@ -30,7 +30,9 @@ use roundtable_client::datasets::Temporary;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{self, parse_bytes, parse_positive_duration};
-use roundtable_client::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
+use roundtable_client::{
+    FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, ScanError, UploadError,
+};
 use roundtable_compute::programs::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
@@ -45,6 +47,8 @@ const HOW_TO_OFFER: &str =
     if HAS_SERVICE_AND_OFFERS { "`roundtable up --program thumb=./thumb.sh`" } else { "on Linux or macOS" };
 const WHO_OFFERS: &str =
     if HAS_SERVICE_AND_OFFERS { "`up --program`" } else { "only a node on Linux or macOS" };
+const NOT_RUN_AT_ONE_MOMENT: &str =
+    "not run. With --live, the job needs no copy, but doesn't see one moment.";
 
 /// Run a program over data, on all nodes at once
 #[derive(Debug, Args)]
@@ -75,9 +79,13 @@ pub(super) struct Run {
     /// A dataset, a file, or `-`
     #[arg(long, short, required_unless_present = "keys")]
     input: Option<OsString>,
-    /// Read all keys that begin with PREFIX instead; a record is key, tab, value
-    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["input", "separator", "header", "no_header", "decimal", "encoding"])]
+    /// Read all keys that begin with PREFIX instead, as they were at one moment; a record is key, tab, value
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["input", "separator", "header", "no_header", "ragged", "decimal", "encoding"])]
     keys: Option<OsString>,
+    /// With --keys: read the keys where they are, which is faster. The job may miss keys that are written while it runs,
+    /// and may see only part of a transaction
+    #[arg(long, requires = "keys", conflicts_with = "input")]
+    live: bool,
     /// A dataset or a file; by default standard output
     #[arg(long, short)]
     output: Option<OsString>,
@@ -177,7 +185,7 @@ impl Command for Run {
         // Keys are in the swarm, as a dataset is.
         let keys = Location::Dataset(Vec::new());
         let to =
-            output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
+            output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location))?;
         self.check_files(&to)?;
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
@@ -275,6 +283,7 @@ impl Run {
         let job = job.output(into.clone());
         let from = from.clone();
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
+        let job = if self.live { job.live() } else { job };
         let format = restorer.as_ref().map(|restorer| restorer.formats().0);
         format.or(self.output_records).into_iter().fold(job, Job::format)
     }
@@ -416,6 +425,8 @@ impl From<JobError> for Failure {
                 return Self::new(Code::NotFound, format!("{error}: {advice}"));
             }
             JobError::Program(_) => (Code::Failed, "not run"),
+            JobError::Scan(ScanError::KeptChanging) => (Code::Conflict, NOT_RUN_AT_ONE_MOMENT),
+            JobError::Scan(_) | JobError::Snapshot(_) => (Code::Failed, NOT_RUN_AT_ONE_MOMENT),
             _ => (Code::Failed, "no output was written"),
         };
         Self::new(code, format!("{error}: {advice}"))

@@ -1,4 +1,5 @@
-//! Whether all datasets can be read and have their copies, and whether other swarms have blocks on this machine.
+//! Whether all datasets can be read, have their copies and have room, and whether other swarms have blocks on this
+//! machine.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use tokio::time::timeout;
 use super::Finding;
 use crate::commands::batch::copies::{describe, fix_for};
 use roundtable_client::datasets::{Census, Evidence};
+use roundtable_client::health::space::DatasetSpace;
 use roundtable_client::report::units;
 use roundtable_client::{Client, DatasetError, Error};
 use roundtable_core::id::NodeId;
@@ -40,6 +42,12 @@ pub(super) async fn check(client: &Client, nodes: &[NodeId]) -> Vec<Finding> {
         }
     };
     flawed.iter().map(finding).collect()
+}
+
+/// Names the limits on datasets that these running members are about to reach.
+pub(super) async fn near_limits(client: &Client, nodes: Vec<NodeId>) -> Vec<Finding> {
+    let warnings = DatasetSpace::look(client, nodes).await.warnings();
+    warnings.into_iter().map(|warning| Finding::note("datasets", warning.text, warning.advice)).collect()
 }
 
 /// Names the swarms that have blocks in these data directories, but no other data. No node deletes such blocks.

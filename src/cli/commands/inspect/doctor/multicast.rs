@@ -20,7 +20,8 @@ const MAX_INTERFACES: usize = 16;
 const VIRTUAL: &str = "br- cni docker flannel ham lxc podman tailscale tap tun utun vboxnet veth virbr wg zt";
 
 /// How to join without multicast.
-const BY_ADDRESS: &str = "join by a code and an address, which `roundtable invite` shows: `roundtable up --join CODE --join ADDRESS`";
+const BY_ADDRESS: &str =
+    "join by the long form of a code, which `roundtable invite` shows: `roundtable up --join CODE@ADDRESS`";
 
 /// The check of an interface.
 #[derive(Debug)]

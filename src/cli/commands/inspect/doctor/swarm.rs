@@ -110,6 +110,7 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
     findings.extend(dialled(&checkup.dials));
     findings.extend(standing.into_iter().map(|problem| finding(problem, &reading.here, &checkup.dials)));
     findings.extend(datasets);
+    findings.extend(datasets::near_limits(&client, running).await);
     let delay = lock_delay::left(&client).await;
     findings.extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
     findings.push(version(&reading.statuses));

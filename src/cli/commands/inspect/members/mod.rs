@@ -17,21 +17,24 @@ use crate::connect::{Target, connect};
 use crate::output::advice::aimed;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, wrapped};
+use crate::supervisor::Hook;
 use roundtable_client::health::peers::{MemberHealth, PeerHealth};
 use roundtable_client::health::problems::{Problem, ProblemKind, unlinked};
+use roundtable_client::health::space::DatasetSpace;
 use roundtable_client::health::{HealthReport, HealthScope};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
+use roundtable_client::report::units::{self, first_few};
 use roundtable_client::report::view::{alive, leads, memory_text, name, plain_address, standing};
 use roundtable_client::{Client, UpgradeStatus};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
-use roundtable_wire::{Labels, MemberInfo, MemberView, MemoryStatus, NodeStatus, SwarmView};
+use roundtable_wire::{BlockSpace, Labels, MemberInfo, MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// The columns that a narrow terminal goes without, the least important first.
-const SPARE_COLUMNS: [&str; 6] = ["PROGRAM", "LEADS", "PING", "MEMORY", "LABELS", "ADDRESS"];
+const SPARE_COLUMNS: [&str; 7] = ["PROGRAM", "LEADS", "PING", "DATASETS", "MEMORY", "LABELS", "ADDRESS"];
 
 /// Show the swarm's members
 #[derive(Debug, Args)]
@@ -43,8 +46,8 @@ With --watch, each line has an event, a member, its state, its address and its l
 are `listed` at the start, then `joined`, `stopped`, `died`, `returned`, `left`, and `updated` for new addresses or \
 labels. A watch needs no quorum, and reconnects to another node if its node is lost.
 
-The command runs once for the list, then for each change, one at a time. If it fails, the watch continues. The command \
-gets these variables:
+The command runs once for the list, then for each change, one at a time. If it fails, it runs again for the \
+event `listed` after a pause of 1s to 1m, until it succeeds or the members change. The command gets these variables:
   ROUNDTABLE_EVENT           the event
   ROUNDTABLE_HOSTS           the hosts of all live members, separated by spaces
   ROUNDTABLE_MEMBER          the id of the member that has changed
@@ -58,6 +61,9 @@ pub(crate) struct Members {
     /// Print the members, then each change
     #[arg(long)]
     watch: bool,
+    /// Don't repeat a run that has failed; for a command that must not run twice
+    #[arg(long, requires = "command")]
+    no_retry: bool,
     /// With --watch: run this command instead of printing
     #[arg(value_name = "COMMAND", last = true, requires = "watch")]
     command: Vec<OsString>,
@@ -89,7 +95,8 @@ impl Command for Members {
             labels.fold(session.client.members(), |members, (name, value)| members.label(name, value));
         if self.watch {
             let events = Follower::new(members.watch(), AtOutage::WaitAndTell, &session);
-            return watch::run(events, &self.command, output).await;
+            let hook = Hook { words: &self.command, most: usize::MAX, retries: !self.no_retry };
+            return watch::run(events, hook, output).await;
         }
         let chosen = if self.label.is_empty() { None } else { Some(members.list().await?) };
         let (text, json) = answer(&session.client, chosen, output).await?;
@@ -104,22 +111,28 @@ pub(crate) async fn answer(
     output: Output,
 ) -> Result<(String, Value), Failure> {
     let view = named_view(client).await?;
+    let details = MemberDetails::look(client, view.node).await;
+    let saved_labels = saved_labels_text(&view, &details);
     let shown = match chosen {
         Some(members) => Shown { details: MemberDetails::of(members), is_chosen: true },
-        None => Shown { details: MemberDetails::look(client, view.node).await, is_chosen: false },
+        None => Shown { details, is_chosen: false },
     };
     let checkup = HealthReport::look(client, view, HealthScope::Members).await;
     let HealthReport { view, statuses, peers, .. } = &checkup;
-    let upgrade = client.internal().upgrade_of(view, statuses).await;
+    let (upgrade, space) = tokio::join!(
+        client.internal().upgrade_of(view, statuses),
+        DatasetSpace::look(client, statuses.iter().map(|status| status.node))
+    );
     let notes = cut_off_text(view, &shown.details)
+        + &saved_labels
         + &crowded_text(view)
         + replicas_text(&checkup)
         + &problems_text(&checkup.problems());
     let text = fitted(&summary::availability(&checkup), output)
         + "\n\n"
-        + &listing(view, &shown, statuses, Some((&upgrade, peers)), output)
+        + &listing(view, &shown, statuses, Some((&upgrade, peers, &space)), output)
         + &fitted(&format!("{notes}\n{}", checkup.health().text()), output);
-    Ok((text, checkup.beside(members_json(&checkup, &shown, &upgrade))))
+    Ok((text, checkup.beside(members_json(&checkup, &shown, &upgrade, &space))))
 }
 
 /// The members as a table.
@@ -132,20 +145,24 @@ pub(crate) fn members_text(
     listing(view, &Shown { details, is_chosen: false }, statuses, None, output)
 }
 
-/// The table of members, with round trips and versions if they are known, and the level during an upgrade.
+/// The table of members, with round trips and versions if they are known, the space of datasets if there are any, and the
+/// level during an upgrade.
 fn listing(
     view: &SwarmView,
     shown: &Shown,
     statuses: &[NodeStatus],
-    details: Option<(&UpgradeStatus, &PeerHealth)>,
+    details: Option<(&UpgradeStatus, &PeerHealth, &DatasetSpace)>,
     output: Output,
 ) -> String {
     let leads = leads(view);
     let columns = ["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"];
     let has_labels = shown.of(view).any(|member| !shown.details.labels(member.node).is_empty());
+    let space_of = |node| details.and_then(|(_, _, space)| space.of(node));
+    let has_datasets = shown.of(view).any(|member| space_of(member.node).is_some_and(|space| space.used > 0));
     let mut table = Table::new(
         &[
             &columns[..],
+            has_datasets.then_some("DATASETS").as_slice(),
             details.map_or(&[], |_| &["PING", "PROGRAM"]),
             has_labels.then_some("LABELS").as_slice(),
         ]
@@ -164,18 +181,22 @@ fn listing(
             leads.get(&member.node).copied().unwrap_or(0).to_string(),
             memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
         ];
-        let more = details.map(|(upgrade, peers)| {
+        let used =
+            |space: BlockSpace| format!("{} of {}", units::bytes(space.used), units::bytes(space.limit));
+        let datasets = has_datasets.then(|| space_of(member.node).map_or_else(|| "-".to_owned(), used));
+        let more = details.map(|(upgrade, peers, _)| {
             [peers.of(member.node).round_trip_text(), summary::program(upgrade, member.node)]
         });
         table.row(
             cells
                 .into_iter()
+                .chain(datasets)
                 .chain(more.into_iter().flatten())
                 .chain([shown.details.labels(member.node).to_string()]),
         );
     }
     let alive = alive(view);
-    let upgrade = details.map(|(upgrade, _)| upgrade).filter(|upgrade| summary::is_upgrading(upgrade));
+    let upgrade = details.map(|(upgrade, ..)| upgrade).filter(|upgrade| summary::is_upgrading(upgrade));
     let level = upgrade.map_or_default(|upgrade| format!("\n{}", level_text(upgrade)));
     if let Some(width) = output.columns() {
         table.narrow(width, &SPARE_COLUMNS);
@@ -200,6 +221,18 @@ fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
     let line = "\nthe node that responded is cut off, or the members that it can't reach are down; this list \
                 shows only what that node sees";
     if is_cut_off(view, details) { line.to_owned() } else { String::new() }
+}
+
+/// A line about the members whose labels are not those of their options.
+fn saved_labels_text(view: &SwarmView, details: &MemberDetails) -> String {
+    let present = view.members.iter().filter(|member| member.state.is_present());
+    let changed: Vec<String> =
+        present.filter(|it| details.has_saved_labels(it.node)).map(|it| name(it.node)).collect();
+    let Some(first) = changed.first() else { return String::new() };
+    format!(
+        "\na saved change of the labels applies to {}: `roundtable label {first} --reset` undoes it",
+        first_few(changed.iter().cloned()).join(", ")
+    )
 }
 
 /// A line for each problem, each after a line break. The table shows the dead members.
@@ -280,12 +313,18 @@ struct MemberJson<'a> {
     zone: Option<&'a DomainName>,
     leads: usize,
     memory: Option<&'a MemoryStatus>,
+    dataset_space: Option<BlockSpace>,
     program: Value,
     #[serde(flatten)]
     health: MemberHealth,
 }
 
-fn members_json(checkup: &HealthReport, shown: &Shown, upgrade: &UpgradeStatus) -> Value {
+fn members_json(
+    checkup: &HealthReport,
+    shown: &Shown,
+    upgrade: &UpgradeStatus,
+    space: &DatasetSpace,
+) -> Value {
     let HealthReport { view, statuses, layout, peers, .. } = checkup;
     let leads = leads(view);
     let members = shown
@@ -303,6 +342,7 @@ fn members_json(checkup: &HealthReport, shown: &Shown, upgrade: &UpgradeStatus) 
             zone: Domain::Zone.of(member.node, &layout.hosts),
             leads: leads.get(&member.node).copied().unwrap_or(0),
             memory: memory_of(member.node, statuses),
+            dataset_space: space.of(member.node),
             program: version_json(upgrade, member.node),
             health: peers.of(member.node),
         })

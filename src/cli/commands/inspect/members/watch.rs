@@ -2,14 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
 
 use tokio::sync::mpsc;
 
 use crate::connect::outages::Follower;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, visible};
-use crate::supervisor::{HookRun, HookRuns, run_hook};
+use crate::supervisor::{Hook, HookRun, HookRuns, run_hook};
 use roundtable_client::report::members::event_json;
 use roundtable_client::report::view::plain_address;
 use roundtable_client::{MemberEvent, MemberEvents};
@@ -21,15 +20,14 @@ const MAX_WAITING: usize = 1024;
 
 pub(super) async fn run(
     events: Follower<MemberEvents>,
-    command: &[OsString],
+    hook: Hook<'_>,
     output: Output,
 ) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
     let hosts = RefCell::default();
     let watch = follow(events, queue, &hosts);
-    if !command.is_empty() {
-        return run_hook(command, usize::MAX, output, watch, Events { waiting, first: None, hosts: &hosts })
-            .await;
+    if !hook.words.is_empty() {
+        return run_hook(hook, output, watch, Events { waiting, first: None, hosts: &hosts }).await;
     }
     let print = async {
         while let Some(event) = waiting.recv().await {
@@ -77,6 +75,10 @@ impl HookRuns for Events<'_> {
     async fn next(&mut self) -> Option<HookRun> {
         self.changed().await;
         Some(run_for(&self.first.take()?, self.hosts.borrow().text()))
+    }
+
+    fn repeat(&mut self, _: HookRun) -> Option<HookRun> {
+        Some(run_for(&MemberEvent::Listed(Vec::new()), self.hosts.borrow().text()))
     }
 }
 

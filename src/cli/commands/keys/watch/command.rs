@@ -8,26 +8,29 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{Seek as _, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::file::KeptFile;
 use super::{Steps, Watched};
-use crate::commands::admin::import_export::export_to_file;
+use crate::commands::admin::import_export::{export_to_file, whole};
 use crate::connect::Session;
 use crate::output::entry::readable;
-use crate::output::exit::Failure;
+use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::output::spool::{spool, unwritten};
 use crate::supervisor::{HookRun, HookRuns, run_hook};
 use roundtable_client::Client;
 use roundtable_client::internal::AnyChange;
+use roundtable_core::backoff::Backoff;
 use roundtable_state_machine::collection::AnyEntry;
 
 /// Pause before the input of a run is written again: after a failure, or if the watch is behind it.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pauses after a failure that is no outage, such as a full disk. Each try may download everything again.
+const LOCAL_BACKOFF: Backoff = Backoff::new(RETRY, Duration::from_secs(60));
 
 /// What the watch has told so far.
 #[derive(Default)]
@@ -56,11 +59,18 @@ struct News {
 /// The inputs of the runs.
 struct Inputs<'a> {
     watch: &'a Watched,
+    /// With `--output`: where the key's value goes instead.
+    file: Option<&'a KeptFile>,
     news: &'a News,
     client: &'a Client,
 }
 
-pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(
+    watch: &Watched,
+    file: Option<&KeptFile>,
+    session: &Session,
+    output: Output,
+) -> Result<(), Failure> {
     let news = News::default();
     let mut steps = Steps::new(watch, session);
     let follow = async {
@@ -71,14 +81,7 @@ pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> R
             }
         }
     };
-    run_hook(
-        &watch.command,
-        watch.most,
-        output,
-        follow,
-        Inputs { watch, news: &news, client: &session.client },
-    )
-    .await
+    run_hook(watch.hook(), output, follow, Inputs { watch, file, news: &news, client: &session.client }).await
 }
 
 impl News {
@@ -105,53 +108,84 @@ impl HookRuns for Inputs<'_> {
 
     /// Waits for a change, and then until the whole input is written.
     async fn next(&mut self) -> Option<HookRun> {
-        let is_behind = self.news.seen.borrow().is_behind;
-        if is_behind {
-            drop(tokio::time::timeout(RETRY, self.changed()).await);
-        } else {
-            self.changed().await;
+        loop {
+            let is_behind = self.news.seen.borrow().is_behind;
+            if is_behind {
+                drop(tokio::time::timeout(RETRY, self.changed()).await);
+            } else {
+                self.changed().await;
+            }
+            if let Some(run) = patiently(async || self.prepare().await).await {
+                return Some(run);
+            }
         }
-        Some(patiently(async || self.prepare().await).await)
+    }
+
+    fn repeat(&mut self, failed: HookRun) -> Option<HookRun> {
+        (!self.news.seen.borrow().is_behind).then_some(failed)
     }
 }
 
 /// Prepares the input of a run until that succeeds, and says each new reason why it doesn't.
-pub(super) async fn patiently<T>(prepare: impl AsyncFn() -> Result<T, Failure>) -> T {
+pub(super) async fn patiently<T>(mut prepare: impl AsyncFnMut() -> Result<T, Failure>) -> T {
     let mut said = String::new();
+    let mut backoff = LOCAL_BACKOFF;
     loop {
-        match prepare().await {
+        let failure = match prepare().await {
             Ok(prepared) => return prepared,
-            Err(failure) if failure.message == said => {}
-            Err(failure) => {
-                note(&format!("roundtable: the command waits for its input: {}", failure.text()));
-                said = failure.message;
-            }
+            Err(failure) => failure,
+        };
+        let pause = if failure.code == Code::Failed { backoff.advance() } else { RETRY };
+        if failure.message != said {
+            note(&format!(
+                "roundtable: the new content is not ready, so the watch tries again: {}",
+                failure.text()
+            ));
+            said = failure.message;
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(pause).await;
     }
 }
 
 impl Inputs<'_> {
-    async fn prepare(&self) -> Result<HookRun, Failure> {
+    /// `None`: the key of a file is missing.
+    async fn prepare(&self) -> Result<Option<HookRun>, Failure> {
         self.news.begin();
-        let (mut file, variable) = if self.watch.prefix {
-            let file = export_to_file(self.client, &self.watch.key, |name| self.news.note_key(name)).await?;
-            (file, ("ROUNDTABLE_ATOMIC", "1".to_owned()))
-        } else {
-            let file = spool()?;
-            let version = self.write_value(&file)?;
-            (file, ("ROUNDTABLE_KEY_VERSION", version))
-        };
-        file.rewind()?;
         let cause = format!("`{}`", printable(&self.watch.key));
-        Ok(HookRun { cause, variables: vec![variable], input: Some(file) })
+        if self.watch.prefix {
+            let file = export_to_file(self.client, &self.watch.key, |name| self.news.note_key(name)).await?;
+            let variables = vec![("ROUNDTABLE_ATOMIC", "1".to_owned())];
+            return Ok(Some(HookRun { cause, variables, input: Some(file) }));
+        }
+        let entry = self.entry().await?;
+        let version = entry.as_ref().map_or_default(|entry| entry.version.to_string());
+        let input = match (self.file, entry) {
+            (Some(file), Some(entry)) => {
+                let mut new = file.begin().await?;
+                new.write(&readable(&entry)).await?;
+                new.finish().await?;
+                file.report(entry.version);
+                None
+            }
+            (Some(file), None) => {
+                file.report_missing(&cause);
+                return Ok(None);
+            }
+            (None, entry) => {
+                let mut input = spool()?;
+                input
+                    .write_all(&entry.as_ref().map_or_default(readable))
+                    .map_err(|error| unwritten(&error))?;
+                Some(input)
+            }
+        };
+        Ok(Some(HookRun { cause, variables: vec![("ROUNDTABLE_KEY_VERSION", version)], input }))
     }
 
-    /// Returns the key's version, which is empty if the key is missing.
-    fn write_value(&self, mut file: &File) -> Result<String, Failure> {
-        let Some(entry) = &self.news.seen.borrow().entry else { return Ok(String::new()) };
-        file.write_all(&readable(entry)).map_err(|error| unwritten(&error))?;
-        Ok(entry.version.to_string())
+    /// The one key, with all its elements.
+    async fn entry(&self) -> Result<Option<AnyEntry>, Failure> {
+        let Some(entry) = self.news.seen.borrow().entry.clone() else { return Ok(None) };
+        whole(self.client, &self.watch.key, entry).await
     }
 }
 
@@ -176,17 +210,28 @@ impl Seen {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Seek as _;
+
     use super::*;
     use roundtable_client::internal::testing::Net;
 
     fn prefix() -> Watched {
-        Watched { key: b"a/".to_vec(), prefix: true, most: 0, reconnects: true, command: Vec::new() }
+        Watched {
+            key: b"a/".to_vec(),
+            prefix: true,
+            most: 0,
+            reconnects: true,
+            retries: true,
+            command: Vec::new(),
+        }
     }
 
     /// The number of keys of the next run, and its `ROUNDTABLE_ATOMIC`.
     async fn next(inputs: &mut Inputs<'_>) -> Option<(usize, String)> {
         let mut run = tokio::time::timeout(600 * RETRY, inputs.next()).await.ok()??;
-        let keys = std::io::read_to_string(run.input.unwrap()).unwrap().lines().count();
+        let mut input = run.input.unwrap();
+        input.rewind().unwrap();
+        let keys = std::io::read_to_string(input).unwrap().lines().count();
         Some((keys, run.variables.remove(0).1))
     }
 
@@ -197,7 +242,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_run_gets_a_key_of_which_the_watch_never_hears_and_another_follows() {
         let (client, watch, news) = (Net::new().client(), prefix(), News::default());
-        let mut inputs = Inputs { watch: &watch, news: &news, client: &client };
+        let mut inputs = Inputs { watch: &watch, file: None, news: &news, client: &client };
         client.put("a/1", "brief").await.unwrap();
         assert_eq!(next(&mut inputs).await, None, "the first list is not complete");
         news.seen.borrow_mut().apply(AnyChange::Listed, true);

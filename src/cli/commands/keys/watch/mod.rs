@@ -2,9 +2,11 @@
 
 mod command;
 mod dataset;
+mod file;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{ArgMatches, Args};
@@ -18,6 +20,8 @@ use crate::os::words::ON_COMMANDS;
 use crate::output::entry::{entry_json, entry_line, note_if_pattern, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
+use crate::supervisor::Hook;
+use file::KeptFile;
 use roundtable_client::KeyChange;
 use roundtable_client::internal::{AnyChange, Watcher};
 use roundtable_client::report::json::{version_json, with_bytes};
@@ -28,12 +32,12 @@ use roundtable_net::future::spawn_blocking;
 #[command(after_help = format!("\
 Examples:
   roundtable watch config/banner
-  roundtable watch config/banner -- sh -c 'cat >banner.txt'
+  roundtable watch config/banner --output banner.txt
   roundtable watch --prefix web/ -- ./balance.sh
-  roundtable watch --dataset model -- sh -c 'cat >new && mv new model.bin'
+  roundtable watch --dataset model --output model.bin -- systemctl reload shop
 
-Prints the current value first. Changes in quick succession may appear as one. Without --prefix, the removal of the \
-key is not shown. Stop the watch with Ctrl-C or --count.
+Prints the current value first. Changes in quick succession may appear as one. When the key is deleted or expires, \
+the line is `deleted`. Stop the watch with Ctrl-C or --count.
 
 With --prefix, it prints a line for each existing key, then one for each change. A line has key, version and value, \
 separated by tabs; a deleted key has the version `deleted`.
@@ -42,7 +46,8 @@ A watch survives a failover. It exits after an outage longer than --timeout, unl
 exits with code 6 if the swarm rejects its secret.
 
 A command runs once at the start, then after each change, one run at a time. Changes during a run cause one more run, \
-so the last run sees the last state. The watch continues if the command fails, and through any outage. The command's \
+so the last run sees the last state. The watch continues through any outage. If a run fails, it is repeated after a \
+pause of 1s to 1m, until it succeeds or the state changes. The last run of --count is not repeated. The command's \
 standard input is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the version, and is empty if \
 the key is missing. With --count 1, the exit code is that of the command.
 
@@ -50,7 +55,11 @@ With --prefix, that file has all keys as `export` writes them, so each run fetch
 consistent snapshot, so a run never sees part of a transaction. ROUNDTABLE_ATOMIC is always 1.
 
 With --dataset, that file is the whole dataset, and ROUNDTABLE_DATASET_VERSION has its version. The watch notices a \
-replacement within a second. The command doesn't run while the dataset is missing.{ON_COMMANDS}"))]
+replacement within a second. The command doesn't run while the dataset is missing.
+
+With --output, the watch replaces FILE when the new content is complete, and then runs the command without any input. \
+It continues through any outage. While the key or dataset is missing, FILE stays as it is and nothing runs.{ON_COMMANDS}"))]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Watch {
     /// The key
     #[arg(required_unless_present = "command")]
@@ -58,15 +67,21 @@ pub(crate) struct Watch {
     /// Watch all keys that begin with KEY
     #[arg(long)]
     prefix: bool,
-    /// Run the command for the dataset called KEY
+    /// Watch the dataset called KEY
     #[arg(long, conflicts_with = "prefix")]
     dataset: bool,
-    /// Stop after N lines, or N runs of the command
+    /// Keep this file equal to the key or dataset
+    #[arg(long, short, value_name = "FILE", conflicts_with = "prefix")]
+    output: Option<PathBuf>,
+    /// Stop after N lines, or N runs of the command; repeats don't count
     #[arg(long, value_name = "N")]
     count: Option<NonZeroUsize>,
     /// Continue after an outage, and print what changed during it
     #[arg(long)]
     reconnect: bool,
+    /// Don't repeat a run that has failed; for a command that must not run twice
+    #[arg(long)]
+    no_retry: bool,
     /// The command to run instead of printing, and its arguments
     #[arg(value_name = "COMMAND", last = true)]
     command: Vec<OsString>,
@@ -80,6 +95,7 @@ struct Watched {
     /// The most lines or runs.
     most: usize,
     reconnects: bool,
+    retries: bool,
     command: Vec<OsString>,
 }
 
@@ -96,14 +112,19 @@ impl Watch {
                 return Err("give the key before the command: roundtable watch KEY -- COMMAND".to_owned());
             }
         };
-        if self.dataset && command.is_empty() {
-            return Err("--dataset needs a command: roundtable watch --dataset NAME -- COMMAND".to_owned());
+        if self.dataset && command.is_empty() && self.output.is_none() {
+            return Err("--dataset needs a command or a file: roundtable watch --dataset NAME --output FILE"
+                .to_owned());
+        }
+        if self.no_retry && command.is_empty() {
+            return Err("--no-retry needs a command: roundtable watch KEY --no-retry -- COMMAND".to_owned());
         }
         Ok(Watched {
             key,
             prefix: self.prefix,
             most: self.count.map_or(usize::MAX, NonZeroUsize::get),
-            reconnects: self.reconnect || !command.is_empty(),
+            reconnects: self.reconnect || !command.is_empty() || self.output.is_some(),
+            retries: !self.no_retry,
             command: command.to_vec(),
         })
     }
@@ -116,12 +137,14 @@ impl Command for Watch {
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let watch = self.watched().map_err(|mistake| Failure::new(Code::Usage, mistake))?;
+        let reports = watch.command.is_empty().then_some(output);
+        let file = self.output.map(|path| KeptFile::new(&path, reports)).transpose()?;
         let session = connect(target).await?;
         if self.dataset {
-            return dataset::run(&watch, &session, output).await;
+            return dataset::run(&watch, file.as_ref(), &session, output).await;
         }
-        if !watch.command.is_empty() {
-            return command::run(&watch, &session, output).await;
+        if !watch.command.is_empty() || file.is_some() {
+            return command::run(&watch, file.as_ref(), &session, output).await;
         }
         let mut steps = Steps::new(&watch, &session);
         let mut left = watch.most;
@@ -166,6 +189,10 @@ impl Steps {
 }
 
 impl Watched {
+    fn hook(&self) -> Hook<'_> {
+        Hook { words: &self.command, most: self.most, retries: self.retries }
+    }
+
     /// Prints at most so many lines. Returns their number.
     fn print_some(&self, changes: Vec<KeyChange>, most: usize, output: Output) -> Result<usize, Failure> {
         let mut lines = 0;
@@ -191,11 +218,14 @@ impl Watched {
             AnyChange::Deleted { key, .. } if self.prefix => {
                 output.answer(|| format!("{}\tdeleted", printable(&key)), || deleted_json(&key))?;
             }
+            AnyChange::Deleted { key, .. } => {
+                output.answer(|| "deleted".to_owned(), || deleted_json(&key))?;
+            }
             AnyChange::Listed if self.prefix && output.terminal => {
                 note("waiting for changes; Ctrl-C ends this");
                 return Ok(false);
             }
-            AnyChange::Deleted { .. } | AnyChange::Listed => return Ok(false),
+            AnyChange::Listed => return Ok(false),
         }
         Ok(true)
     }

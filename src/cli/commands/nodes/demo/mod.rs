@@ -8,7 +8,6 @@ mod member;
 
 use std::time::Duration;
 
-use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep, timeout};
@@ -68,13 +67,7 @@ pub(crate) struct Demo {
 
 impl Command for Demo {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
-        for option in ["server", "swarm", "secret_file"] {
-            if matches.value_source(option) == Some(ValueSource::CommandLine) {
-                let option = option.replace('_', "-");
-                return Err(format!("the demo has a swarm of its own: leave --{option} out"));
-            }
-        }
-        Ok(())
+        Target::refuse_options(matches, &["server", "swarm", "secret_file"], "the demo")
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {

@@ -10,7 +10,6 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 
 use super::up::parse_memory_limit;
@@ -82,15 +81,7 @@ pub(crate) struct InSandbox {
 
 impl Command for InSandbox {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
-        for option in ["server", "swarm", "secret_file", "runtime_dir"] {
-            if matches.value_source(option) == Some(ValueSource::CommandLine) {
-                return Err(format!(
-                    "a sandbox has a swarm of its own: leave --{} out",
-                    option.replace('_', "-")
-                ));
-            }
-        }
-        Ok(())
+        Target::refuse_options(matches, &["server", "swarm", "secret_file", "runtime_dir"], "a sandbox")
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {

@@ -46,7 +46,7 @@ impl Up {
         facts.is_by_code = has_code(&facts.join);
         facts.join = redeemed(facts.join, Guest::Node).await?;
         if matches!(facts.starter, Starter::User) {
-            if !is_checked_already() {
+            if self.in_memory && !is_checked_already() {
                 StartPlan::as_asked(self, &facts)?.check_in_memory(&target.known())?;
             }
             let is_beside = |service: &Record| service.end.is_none() && !service.is_run_by_older_unit();

@@ -30,12 +30,11 @@ impl Up {
         let known = target.known();
         let state = state::directory();
         let of_sandbox = Sandbox::current().filter(|_| self.join.is_empty()).map(|sandbox| sandbox.swarm());
-        let mut meant = MeantSwarm::of(
+        let meant = MeantSwarm::of(
             &known,
             target.given_swarm().or(of_sandbox.as_deref()),
             Purpose::Node { up: self, state: state.as_deref() },
         )?;
-        meant.on_disk = known.swarms.iter().filter(|it| it.is_on_disk).filter_map(|it| it.id).collect();
         target.adopt_swarm(&meant.swarm, &known);
         meant.note.as_deref().inspect(|text| note(text));
         known.pin();

@@ -106,11 +106,11 @@ impl Family {
         let (searching, searched) = mpsc::sync_channel::<()>(0);
         let keeper = std::thread::Builder::new().spawn(move || {
             if searched.recv_timeout(kill_at.since(Clock.now())) == Err(RecvTimeoutError::Timeout) {
-                known.kill_known();
+                known.kill_at_once();
             }
         });
         if keeper.is_err() {
-            self.kill_known();
+            self.kill_at_once();
         }
         self.search();
         // They may have started others meanwhile.
@@ -120,13 +120,21 @@ impl Family {
 
     pub(super) fn kill(&mut self) {
         // The search takes time, so the known processes don't wait for it.
-        self.kill_known();
+        self.kill_at_once();
         for _ in 0..MAX_KILL_SEARCHES {
             self.search();
             if !self.kill_known() {
                 break;
             }
         }
+    }
+
+    /// [`kill_known`](Self::kill_known), for a deadline. On a busy machine, even its short searches can outlast a lease.
+    fn kill_at_once(&mut self) {
+        if let Some(shared) = &mut self.shared {
+            shared.kill_by_descent();
+        }
+        self.kill_known();
     }
 
     /// Kills what takes no long search. Returns whether a process may have escaped by starting another.
@@ -172,6 +180,13 @@ impl Family {
         members.any(|process| process.group == command && processes::is_in_this_session(process.id))
     }
 
+    /// [`names`](Self::names) after a new search. Where the system shows no processes, it names their groups.
+    pub(super) fn search_names(&mut self) -> Vec<String> {
+        self.search();
+        let unseen = self.groups.iter().filter(|_| self.known.is_empty());
+        self.names().into_iter().chain(unseen.map(|group| format!("the process group {group}"))).collect()
+    }
+
     /// The names and ids of some that still run.
     pub(super) fn names(&self) -> Vec<String> {
         let name = |it: Process| match String::from_utf8_lossy(procfs::file(it.id, "comm").trim_ascii()) {
@@ -203,10 +218,11 @@ impl Family {
 
     /// Returns the daemons among these processes, and the members of the shared group.
     fn find_shared(&mut self, processes: &[Process]) -> Vec<Process> {
-        let daemons: Vec<_> = processes.iter().copied().filter(|process| self.is_daemon(*process)).collect();
-        let Some(shared) = &mut self.shared else { return daemons };
-        shared.find(processes, &daemons);
-        shared.members().to_vec()
+        let Some(mut shared) = self.shared.take() else {
+            return processes.iter().copied().filter(|process| self.is_daemon(*process)).collect();
+        };
+        shared.find(processes, |process| self.is_daemon(process));
+        self.shared.insert(shared).members().to_vec()
     }
 
     /// Finds new groups, and forgets those that have ended, whose ids may soon belong to others.

@@ -23,7 +23,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, ExitStatus};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use rustix::fs::{Access, access};
@@ -32,7 +32,7 @@ use tokio::process::Child;
 use tokio_util::sync::CancellationToken;
 
 use super::{ctrl_c, procfs, signals};
-use crate::os::{Deadlines, END_CHECK, NotRun, Note, SILENT_WAIT, cannot_be_killed};
+use crate::os::{Deadlines, END_CHECK, LINGER, NotRun, Note, SILENT_WAIT, TICK, cannot_be_killed};
 use family::{Daemons, Family};
 pub(crate) use offered::{OfferedRun, OfferedRuns, was_stopped};
 pub(crate) use orphans::reap_as_first_process;
@@ -63,6 +63,8 @@ struct Supervised {
     /// Whether the user has named `timeout` as the command.
     is_timeout: bool,
     is_signalled: bool,
+    /// The names of the processes that have outlived a command that has exited by itself. `None`: those may stay.
+    leftovers: Option<Arc<OnceLock<Vec<String>>>>,
     /// When all get SIGKILL. `None`: the command is not being ended.
     kill_at: Option<Arc<Mutex<Timestamp>>>,
     gone: CancellationToken,
@@ -97,6 +99,7 @@ impl Supervised {
             children_grace,
             is_timeout: false,
             is_signalled: false,
+            leftovers: None,
             kill_at: None,
             gone: CancellationToken::new(),
             note,
@@ -128,18 +131,26 @@ impl Supervised {
 
     /// Sends SIGTERM to all that have not had it, and SIGKILL after `grace` at the latest.
     fn end_within(&mut self, grace: Duration) {
+        self.begin_end(grace, None);
+    }
+
+    /// As [`end_within`](Self::end_within). With `leftovers`, the processes first get time to exit by themselves.
+    fn begin_end(&mut self, grace: Duration, leftovers: Option<Arc<OnceLock<Vec<String>>>>) {
         let deadline = Clock.now() + grace;
         if let Some(mut kill_at) = self.kill_at.as_deref().map(lock) {
             *kill_at = deadline.min(*kill_at);
             return;
         }
         let kill_at = Arc::clone(self.kill_at.insert(Arc::new(deadline.into())));
-        let family = self.family.clone();
+        let mut family = self.family.clone();
         let gone = self.gone.clone();
         let group = self.group;
         let note = self.note;
         // A search of all processes would stall the thread that renews leases and serves keys.
         let ending = std::thread::Builder::new().spawn(move || {
+            if let Some(leftovers) = leftovers {
+                leftovers.get_or_init(|| outliving(&mut family, || *lock(&kill_at)));
+            }
             end(family, group, || *lock(&kill_at), note);
             gone.cancel();
         });
@@ -159,6 +170,9 @@ impl Supervised {
         }
         if self.kill_at.is_none() && status.code() == Some(TIMED_OUT) && self.family.shared.is_some() {
             self.end_after_timeout();
+        }
+        if self.kill_at.is_none() && self.leftovers.is_some() {
+            self.begin_end(LINGER + self.children_grace, self.leftovers.clone());
         }
         if self.kill_at.is_some() {
             self.gone.cancelled().await;
@@ -199,6 +213,18 @@ impl Drop for Supervised {
         if self.guard(runs.then_some(at_once)).is_err() {
             self.family.kill();
         }
+    }
+}
+
+/// The names of the processes that still run a while after their command has exited. Blocks meanwhile.
+fn outliving(family: &mut Family, kill_at: impl Fn() -> Timestamp) -> Vec<String> {
+    let until = Clock.now() + LINGER;
+    loop {
+        let names = family.search_names();
+        if names.is_empty() || Clock.now() + TICK >= until.min(kill_at()) {
+            return names;
+        }
+        std::thread::sleep(TICK);
     }
 }
 

@@ -90,6 +90,16 @@ impl Running {
         self.reaps |= orphans::is_first_process();
     }
 
+    /// Lets [`wait`](Self::wait) end all processes of the command, also if that exits by itself.
+    pub(crate) fn end_leftovers(&mut self) {
+        self.command.leftovers = Some(Arc::default());
+    }
+
+    /// The names of some processes that were ended for that reason.
+    pub(crate) fn leftovers(&self) -> Vec<String> {
+        self.command.leftovers.as_ref().and_then(|names| names.get().cloned()).unwrap_or_default()
+    }
+
     /// Passes a signal on to the command's process group. The command decides whether it ends.
     pub(crate) fn signal(&mut self, signal: Signal) {
         self.command.signal(signal);

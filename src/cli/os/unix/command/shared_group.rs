@@ -3,13 +3,13 @@
 //! No signal may go to that group, so each process is signalled by itself. None gets SIGSTOP: if the caller exited at that
 //! moment, the kernel would send SIGHUP to the whole group.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::os::unix::processes::{self, own_group};
-use crate::os::unix::procfs::Process;
+use crate::os::unix::procfs::{self, Process};
 
 /// The group of this process, if it has a terminal, and if a command's processes can be told from others in it.
 pub(super) fn on_terminal() -> Option<Pid> {
@@ -48,12 +48,17 @@ impl SharedGroup {
         self.members.iter().copied().filter_map(processes::again).filter(|process| !process.is_zombie)
     }
 
-    /// Forgets the members that have exited. Adds the `daemons`, and the descendants of all among these `processes`.
-    pub(super) fn find(&mut self, processes: &[Process], daemons: &[Process]) {
+    /// Forgets the members that have exited. Adds the daemons, and the descendants of all among these `processes`.
+    pub(super) fn find(&mut self, processes: &[Process], is_daemon: impl Fn(Process) -> bool) {
+        let known: HashMap<_, _> = self.members.iter().map(|member| (member.id, *member)).collect();
         // A parent that has just exited may still have its children in the list.
-        let listed = processes.iter().copied().filter(|it| self.members.iter().any(|member| member.is(*it)));
-        let roots = self.running().chain(listed).chain(daemons.iter().copied()).collect();
-        self.members = processes::with_descendants(roots, processes);
+        let listed =
+            processes.iter().copied().filter(|it| known.get(&it.id).is_some_and(|member| member.is(*it)));
+        let mut found = processes::with_descendants(self.running().chain(listed).collect(), processes);
+        // It takes reads of `/proc` to recognise a daemon, so only the remaining processes are examined.
+        let ids: HashSet<_> = found.iter().map(|process| process.id).collect();
+        found.extend(processes.iter().filter(|it| !ids.contains(&it.id) && is_daemon(**it)));
+        self.members = processes::with_descendants(found, processes);
         self.members.retain(|process| !process.is_zombie);
     }
 
@@ -79,6 +84,24 @@ impl SharedGroup {
     /// Lets the members outside these `groups` continue, as after Ctrl-Z.
     pub(super) fn resume(&self, groups: &[Pid]) {
         send(Signal::CONT, &self.outside(groups));
+    }
+
+    /// Kills the members and their descendants without a search, each just after listing its children. So a parent has
+    /// almost no time to start another one. Does nothing where the system can't list the children of one process.
+    pub(super) fn kill_by_descent(&mut self) {
+        if !processes::lists_children() {
+            return;
+        }
+        let mut seen: HashSet<_> = self.members.iter().map(|member| member.id).collect();
+        let mut next = 0;
+        while let Some(member) = self.members.get(next).copied() {
+            if processes::again(member).is_some() {
+                let children: Vec<_> = procfs::children(member.id).filter(|it| seen.insert(*it)).collect();
+                send(Signal::KILL, [&member.id]);
+                self.members.extend(children.into_iter().filter_map(Process::read));
+            }
+            next += 1;
+        }
     }
 
     /// Kills all members. Returns whether one of them was new, and so may have started others since the last search.
@@ -115,9 +138,9 @@ fn a_member_stays_known_after_its_parent_has_exited() {
     let parent = Pid::from_child(&shell);
     let mut shared = SharedGroup::new(own_group().unwrap_or(parent));
     shared.begin_with(parent);
-    shared.find(&processes::all(), &[]);
+    shared.find(&processes::all(), |_| false);
     shell.kill().unwrap();
     shell.wait().unwrap();
-    shared.find(&processes::all(), &[]);
+    shared.find(&processes::all(), |_| false);
     assert_eq!(shared.running().map(|process| process.id.to_string()).collect::<Vec<_>>(), [line]);
 }

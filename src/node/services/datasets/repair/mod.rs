@@ -22,7 +22,7 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::Blocks;
@@ -87,12 +87,16 @@ impl Repair {
                 biased;
                 () = self.blocks.changed() => look_at = Instant::now(),
                 () = sleep_until(wake_at) => {}
-                Some(joined) = self.in_flight.join_next() => match joined {
-                    Ok(outcome) => self.handle(outcome),
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    // The runtime shuts down.
-                    Err(_) => return,
-                },
+                Some(joined) = self.in_flight.join_next() => {
+                    if !self.join(joined) {
+                        return;
+                    }
+                }
+            }
+            while let Some(joined) = self.in_flight.try_join_next() {
+                if !self.join(joined) {
+                    return;
+                }
             }
             if look_at <= Instant::now() {
                 look_at = Instant::now() + LOOK_INTERVAL;
@@ -103,7 +107,22 @@ impl Repair {
                 // Further requests may have come meanwhile.
                 look_at = Instant::now();
             }
+            if let Some(rest) = self.ledger.as_ref().and_then(RepairState::rest_after_pass)
+                && self.counting.is_none()
+            {
+                tokio::time::sleep(rest).await;
+            }
         }
+    }
+
+    /// Takes the outcome of a task. `false`: the runtime shuts down.
+    fn join(&mut self, joined: Result<Outcome, JoinError>) -> bool {
+        match joined {
+            Ok(outcome) => self.handle(outcome),
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Err(_) => return false,
+        }
+        true
     }
 
     /// Tells the repair state what has changed, and begins a count if one is requested.

@@ -25,6 +25,8 @@ use tracing::{debug, info};
 const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 /// After this time, a task sends no further block, so that the next one can follow newer decisions.
 const COPY_TIME: Duration = Duration::from_secs(1);
+/// The most lookups in flight.
+const LOOKUPS_AT_ONCE: usize = 64;
 /// Timeout of a lookup.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
 
@@ -40,7 +42,7 @@ impl Worker {
         match task {
             Task::LookUp(lookups) => {
                 let each = lookups.into_iter().map(|(id, name, lookup)| self.look_up(id, name, lookup));
-                Outcome::LookedUp(join_all(ALL_AT_ONCE, each).await)
+                Outcome::LookedUp(join_all(LOOKUPS_AT_ONCE, each).await)
             }
             Task::List(ids) => Outcome::LookedUp(self.list(ids).await),
             Task::Poll { peer, cursor } => {

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 use super::*;
 use roundtable_client::{DatasetReader, Error};
 use roundtable_core::level::{BELOW_FLOOR, Level};
+use roundtable_wire::RpcError;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -195,4 +196,74 @@ async fn a_chain_goes_round_a_member_that_hangs_or_is_full() {
         // Only the first blocks can meet the member as their head.
         assert!((BLOCKS..=BLOCKS + 4).contains(&by_writer), "{number}: {by_writer}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_members_make_transfers_slower_and_fail_them_only_after_ten_minutes() {
+    let members = upgraded();
+    let (client, _repairing) = (members.client(), members.repair());
+    for error in [RpcError::Lost(RpcError::HUNG_UP), RpcError::Lost(RpcError::BROKE)] {
+        let busy_for =
+            |time| Members { congested: Some((Instant::now() + time, error.clone())), ..members.clone() };
+        replace(&client, b"old").await;
+        assert_eq!(read(&busy_for(9 * MINUTE).client(), "file").await, "old");
+        let stalled = rest(busy_for(11 * MINUTE).client().dataset("file").read().await.unwrap()).await;
+        assert!(matches!(stalled, Err(DatasetError::BlockStalled { number: 0, .. })), "{stalled:?}");
+    }
+    let congested = Some((Instant::now() + 9 * MINUTE, RpcError::NotSent(RpcError::QUEUE_FULL)));
+    replace(&Members { congested, ..members.clone() }.client(), b"new").await;
+    assert_eq!(read(&client, "file").await, "new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_avoids_a_member_that_hangs_and_names_it_if_no_other_has_the_block() {
+    let members = upgraded();
+    let (client, _repairing) = (members.client(), members.repair());
+    replace(&client, &vec![0; 16 * MAX_BLOCK_BYTES]).await;
+    let dataset = Members { hung: Some(node(2)), ..members.clone() }.client().dataset("file");
+    let began = Instant::now();
+    assert_eq!(rest(dataset.read().await.unwrap()).await.unwrap().len(), 16 * MAX_BLOCK_BYTES);
+    assert!(began.elapsed() < Duration::from_secs(6), "{:?}", began.elapsed());
+
+    let [first, second] = [dataset.read().await.unwrap(), dataset.read().await.unwrap()];
+    members.set_away(1, true);
+    members.set_away(3, true);
+    let stalled = rest(first).await;
+    assert!(
+        matches!(stalled, Err(DatasetError::BlockStalled { node: it, .. }) if it == node(2)),
+        "{stalled:?}"
+    );
+    members.set_away(2, true);
+    assert_eq!(rest(second).await, Err(DatasetError::BlockMissing { number: 0 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_that_pause_hold_few_blocks_together_and_hold_up_no_other() {
+    let members = upgraded();
+    let (client, _repairing) = (members.client(), members.repair());
+    replace(&client, &vec![0; 5 * MAX_BLOCK_BYTES]).await;
+    members.requests();
+    let mut paused = Vec::new();
+    for _ in 0..40 {
+        paused.push_mut(client.dataset("file").read().await.unwrap()).read_u8().await.unwrap();
+    }
+    sleep(MINUTE).await;
+    let fetched = members.requests().iter().filter(|(_, it)| matches!(it, BlockRequest::Get { .. })).count();
+    assert!((40..=40 + 64).contains(&fetched), "{fetched}");
+    assert_eq!(read(&client, "file").await.len(), 5 * MAX_BLOCK_BYTES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_uses_a_link_that_has_come_up_while_a_member_was_silent() {
+    let members = upgraded();
+    let (client, _repairing) = (members.client(), members.repair());
+    replace(&client, b"one").await;
+    let reader = Members { hung: Some(node(2)), ..members.clone() }.client().dataset("file").read().await;
+    members.set_away(1, true);
+    members.set_away(3, true);
+    let link = async {
+        sleep(Duration::from_secs(6)).await;
+        members.set_away(1, false);
+    };
+    assert_eq!(tokio::join!(biased; rest(reader.unwrap()), link).0.unwrap(), b"one");
 }

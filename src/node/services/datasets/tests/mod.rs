@@ -178,7 +178,7 @@ async fn temporary_datasets_live_as_long_as_their_owner_and_are_in_no_backup() {
     }
     let count = async || client.datasets().try_collect::<Vec<_>>().await.unwrap().len();
     let killed = CancellationToken::new();
-    let owner = Temporary::during(&client, "sort", async |Temporary { input, output }| {
+    let owner = Temporary::during(&client, "sort", async |Temporary { input, output, .. }| {
         write(&client, str::from_utf8(input).unwrap(), "one\n").await;
         write(&client, str::from_utf8(output).unwrap(), "").await;
         sleep(PROMISED).await;

@@ -127,21 +127,25 @@ impl RedisSource {
 
     pub(super) fn read(mut self, sink: Sink<'_>) -> Result<(), String> {
         let is_cluster = self.info.contains("cluster_enabled:1");
-        let counts = |name| self.info.split(name).skip(1).any(|count| !count.starts_with('0'));
+        let is_read =
+            |line: &&str| self.databases.iter().any(|(number, _)| line.starts_with(&format!("db{number}:")));
+        let counts = |name| {
+            let mut counts = self.info.lines().filter(is_read).filter_map(|line| line.split_once(name));
+            counts.any(|(_, count)| !count.starts_with('0'))
+        };
         for (applies, text) in [
             (
                 true,
                 "keys that change during the copy may be old or missing: for an exact copy, stop the writers",
             ),
             (is_cluster, "this server has a part of a cluster's keys: import from each master"),
-            (
-                counts("subexpiry=") || counts("keys_with_volatile_items="),
-                "fields of hashes lose their own times to live",
-            ),
         ] {
             if applies {
                 sink(SourceItem::Note(text.to_owned()))?;
             }
+        }
+        if counts("subexpiry=") || counts("keys_with_volatile_items=") {
+            sink(SourceItem::Lacking("fields of hashes have lost their own times to live".to_owned()))?;
         }
         if self.info.contains("master_link_status:down") {
             sink(SourceItem::Lacking(
@@ -275,6 +279,8 @@ impl DatabaseCopy<'_> {
                 "the consumer groups of {} are not copied",
                 named(&pages.key)
             )))?;
+            let why = "the streams named above lack their consumer groups and pending entries";
+            self.give(SourceItem::Lacking(why.to_owned()))?;
         }
         Ok(())
     }

@@ -137,6 +137,7 @@ impl CollectionPages {
                 elements,
                 head,
                 ttl_ms: ttl.ms(),
+                exported_unix_ms: None,
                 continues,
                 is_open,
             }),

@@ -82,9 +82,10 @@ impl MeantSwarm {
         let swarm = followed.or(named).cloned().unwrap_or_else(|| Swarm::named(text));
         let is_by_id = named.is_some_and(|it| it.name != text);
         let current = known.current().cloned();
+        let on_disk = known.swarms.iter().filter(|it| it.is_on_disk).filter_map(|it| it.id).collect();
         let up = match purpose {
             Purpose::Node { up, .. } if up.join.is_empty() => up,
-            _ => return Ok(Self { swarm, is_by_id, current, ..Self::default() }),
+            _ => return Ok(Self { swarm, is_by_id, current, on_disk, ..Self::default() }),
         };
         let described = swarm.described();
         if is_by_id && swarm.nodes.is_empty() && swarm.directories.is_empty() {
@@ -105,7 +106,7 @@ impl MeantSwarm {
         let id = swarm.id.filter(|_| is_certain && known.called(&swarm.name).len() > 1);
         let is_chosen = (is_by_id || current.as_ref() == Some(&swarm)) && known.called(&swarm.name).len() > 1;
         let secret = swarm.nodes.first().and_then(Registration::secret).filter(|_| is_chosen && !up.open);
-        Ok(Self { swarm, id, secret, is_by_id, current, note, ..Self::default() })
+        Ok(Self { swarm, id, secret, is_by_id, current, on_disk, note })
     }
 }
 

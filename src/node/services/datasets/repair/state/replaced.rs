@@ -1,14 +1,11 @@
 //! How long the blocks of a replaced dataset stay, for the reads that have begun.
 
-use std::time::Duration;
-
 use super::super::liveness::DatasetLiveness;
 use super::RepairState;
+use roundtable_core::dataset::REPLACED_TTL;
 use roundtable_core::id::DatasetId;
 use roundtable_core::time::Timestamp;
 
-/// The longest that they stay.
-const REPLACED_TTL: Duration = Duration::from_mins(10);
 /// The most blocks of replaced datasets, besides those of the largest. The store deletes them earlier if it lacks room.
 const MAX_REPLACED_BLOCKS: usize = 1024;
 

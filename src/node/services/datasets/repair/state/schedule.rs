@@ -14,8 +14,13 @@ use roundtable_wire::MAX_ASKED_BLOCKS;
 
 /// Routine checks of sealed datasets make at most one request in this time, on average.
 const ROUTINE_REQUEST_INTERVAL: Duration = Duration::from_secs(4);
-/// The most datasets that one task looks up by their names.
+/// The most datasets that one task looks up by their names, unless the node has many.
 const DATASETS_AT_ONCE: usize = 64;
+/// Of many datasets, one task takes up to this fraction, so that the passes between the tasks cost the same for each.
+const SHARE_AT_ONCE: usize = 8;
+/// For each dataset, the node rests this long after a pass, up to the maximum. That is about fifty times its cost.
+const REST_PER_DATASET: Duration = Duration::from_micros(20);
+const MAX_REST: Duration = Duration::from_millis(100);
 /// The most blocks that one task repairs or drops, and the most `DiskTask`s in one.
 const BLOCKS_AT_ONCE: usize = 256;
 /// The most members that are asked at once, and the most that get copies.
@@ -54,6 +59,15 @@ impl RepairState {
         tasks
     }
 
+    /// How long to let changes gather after [`tasks`](Self::tasks). That pass looks at all datasets, so one for each change
+    /// would make a change cost more the more datasets there are. Moving blocks doesn't wait.
+    pub(in super::super) fn rest_after_pass(&self) -> Option<Duration> {
+        let moves_blocks = self.count_in_flight(|lane| matches!(lane, Lane::Copies(_) | Lane::Drops)) > 0;
+        let datasets = u32::try_from(self.datasets.len()).unwrap_or(u32::MAX);
+        (self.datasets.len() > DATASETS_AT_ONCE && !moves_blocks)
+            .then(|| MAX_REST.min(REST_PER_DATASET * datasets))
+    }
+
     fn begin(
         &mut self,
         lane: Lane,
@@ -87,6 +101,7 @@ impl RepairState {
     }
 
     fn lookups(&mut self, now: Timestamp) -> Option<Task> {
+        let most = DATASETS_AT_ONCE.max(self.datasets.len() / SHARE_AT_ONCE);
         let due = self
             .datasets
             .iter_mut()
@@ -101,7 +116,7 @@ impl RepairState {
             return Some(Task::List(ids));
         }
         let mut lookups = Vec::new();
-        for (id, lookup, existence) in named.into_iter().take(DATASETS_AT_ONCE) {
+        for (id, lookup, existence) in named.into_iter().take(most) {
             existence.begin(lookup, now);
             lookups.push((id, existence.name.clone().unwrap_or_default(), lookup));
         }
@@ -120,7 +135,8 @@ impl RepairState {
             _ => None,
         });
         let unused = self.plans().flat_map(|plan| &plan.unused).map(|block| DiskTask::RemoveUnused(*block));
-        let chores: Vec<_> = of_datasets.chain(unused).take(BLOCKS_AT_ONCE).collect();
+        let most = BLOCKS_AT_ONCE.max(self.datasets.len() / SHARE_AT_ONCE);
+        let chores: Vec<_> = of_datasets.chain(unused).take(most).collect();
         (!chores.is_empty()).then_some(Task::Tidy(chores))
     }
 
