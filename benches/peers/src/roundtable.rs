@@ -412,6 +412,8 @@ pub(crate) fn keeps_data(setup: &Setup) -> Result<bool> {
 fn command(binary: &PathBuf, runtime_dir: &PathBuf) -> Command {
     let mut command = Command::new(binary);
     command.env("ROUNDTABLE_RUNTIME_DIR", runtime_dir).env("ROUNDTABLE_SWARM", SWARM);
+    // With the account's own state, the commands would keep to the swarm of an earlier round.
+    command.env("XDG_STATE_HOME", runtime_dir.with_file_name("state"));
     command.env("ROUNDTABLE_FORMAT", "json");
     command
 }
