@@ -255,7 +255,8 @@ fn long_lists_are_sorted_counted_and_filtered_and_a_lost_dataset_is_red() {
     }
     browser.says(DATASETS, "the copy is counted", |text| text.contains("1 of 1 copy"));
     browser.keep("lists");
-    std::fs::remove_dir_all(lab.data_dir(0).join("blocks")).unwrap();
+    // In one step, because the node creates files in a directory that is half deleted.
+    std::fs::rename(lab.data_dir(0).join("blocks"), lab.file("lost")).unwrap();
     browser.says("document.querySelector('#datasets .bad')?.textContent", "the loss", |text| {
         text.starts_with("lost")
     });
