@@ -20,9 +20,12 @@ pub enum InvalidMessage {
     /// The sender claims to lead the term that this replica leads.
     #[error("the sender claims to lead this replica's term")]
     SecondLeader,
-    /// The sender commits or acknowledges an entry that this replica doesn't have.
-    #[error("a message of the kind {0:?} refers to an entry beyond this replica's log")]
-    BeyondLog(RaftKind),
+    /// The leader counts on entries that this replica has acknowledged and doesn't have.
+    #[error("this replica lacks entries that it has acknowledged, as if its data directory were an old copy")]
+    Forgotten,
+    /// The sender acknowledges an entry that this leader doesn't have.
+    #[error("the sender acknowledges an entry beyond this replica's log")]
+    BeyondLog,
     /// The message is for a replica with state, and this one has not received its first snapshot.
     #[error("a message of the kind {0:?} is for a replica that has no state yet")]
     BeforeState(RaftKind),

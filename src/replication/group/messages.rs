@@ -58,23 +58,30 @@ fn check(message: &RaftMessage, raw: &RawRaft, replicas: &Replicas) -> Result<()
     let old = message.term < raft.term;
     let leads = raft.state == StateRole::Leader;
     let kind = message.kind;
-    Err(match kind {
-        _ if !is_well_formed(message) => InvalidMessage::Malformed(kind),
+    let refuse_if = |is_invalid, reason| if is_invalid { Err(reason) } else { Ok(()) };
+    refuse_if(!is_well_formed(message), InvalidMessage::Malformed(kind))?;
+    match kind {
         RaftKind::Append | RaftKind::Heartbeat if leads && message.term == raft.term => {
-            InvalidMessage::SecondLeader
+            Err(InvalidMessage::SecondLeader)
         }
         // A replica without state starts from a snapshot, never from the beginning of the log.
-        RaftKind::Append if !replicas.are_known() && message.index == 0 => InvalidMessage::BeforeState(kind),
-        RaftKind::Heartbeat if !old && message.commit > last => InvalidMessage::BeyondLog(kind),
+        RaftKind::Append => {
+            refuse_if(!replicas.are_known() && message.index == 0, InvalidMessage::BeforeState(kind))
+        }
+        RaftKind::Heartbeat => refuse_if(!old && message.commit > last, InvalidMessage::Forgotten),
         // A former leader that returned with less of its log than it had sent ignores this response.
-        RaftKind::AppendResponse if !old && leads && !message.reject && message.index > last => {
-            InvalidMessage::BeyondLog(kind)
+        RaftKind::AppendResponse => {
+            refuse_if(!old && leads && !message.reject && message.index > last, InvalidMessage::BeyondLog)
         }
-        RaftKind::Vote | RaftKind::PreVote if !replicas.are_known() && !planted(Mutation::WipedNodeVotes) => {
-            InvalidMessage::BeforeState(kind)
-        }
-        _ => return Ok(()),
-    })
+        RaftKind::Vote | RaftKind::PreVote => refuse_if(
+            !replicas.are_known() && !planted(Mutation::WipedNodeVotes),
+            InvalidMessage::BeforeState(kind),
+        ),
+        RaftKind::HeartbeatResponse
+        | RaftKind::VoteResponse
+        | RaftKind::PreVoteResponse
+        | RaftKind::TimeoutNow => Ok(()),
+    }
 }
 
 impl Group {
@@ -104,10 +111,11 @@ impl Group {
         match message.body {
             Body::Raft(_) if self.persistence.waits_for_disk(cx) => {}
             Body::Raft(raft) => {
-                if self.has_forgotten(&raft) {
-                    self.replicas.send(node, from, Body::Lost, cx);
-                }
                 if let Err(invalid) = self.step(from, raft, cx) {
+                    // Raft never goes back on an acknowledgement, so the leader must replace this replica.
+                    if invalid == InvalidMessage::Forgotten {
+                        self.replicas.send(node, from, Body::Lost, cx);
+                    }
                     cx.invalid = Some(invalid);
                 }
             }
@@ -162,14 +170,6 @@ impl Group {
     ) -> bool {
         self.receive(node, message, cx);
         !self.raw.raft.msgs.is_empty()
-    }
-
-    /// Whether a leader counts on entries that this replica has acknowledged and does not have: its node runs on an old
-    /// copy of its directory. Raft never goes back on an acknowledgement, so the replica must be replaced.
-    fn has_forgotten(&self, message: &RaftMessage) -> bool {
-        message.kind == RaftKind::Heartbeat
-            && message.term >= self.raw.raft.term
-            && message.commit > self.last_index()
     }
 
     fn step(

@@ -192,7 +192,7 @@ proptest! {
 
 #[test]
 fn a_dropped_message_is_reported_with_its_reason() {
-    use InvalidMessage::{BeyondLog, Malformed, SecondLeader, WrongRecipient, WrongSender};
+    use InvalidMessage::{BeyondLog, Forgotten, Malformed, SecondLeader, WrongRecipient, WrongSender};
     use RaftKind::{Append, AppendResponse, Heartbeat};
 
     let (mut sim, nodes) = cluster(1, 1, 2);
@@ -222,8 +222,8 @@ fn a_dropped_message_is_reported_with_its_reason() {
     assert_eq!(report(follower, Append, |_, raft| raft.log_term += 1), Some(Malformed(Append)));
     assert_eq!(report(follower, Append, |message, _| message.from = message.to), Some(WrongSender));
     assert_eq!(report(follower, Append, |message, _| message.partition.0 += 1), Some(WrongRecipient));
-    assert_eq!(report(follower, Heartbeat, |_, raft| raft.commit += 1), Some(BeyondLog(Heartbeat)));
-    assert_eq!(report(leader, AppendResponse, |_, raft| raft.index += 1), Some(BeyondLog(AppendResponse)));
+    assert_eq!(report(follower, Heartbeat, |_, raft| raft.commit += 1), Some(Forgotten));
+    assert_eq!(report(leader, AppendResponse, |_, raft| raft.index += 1), Some(BeyondLog));
     assert_eq!(report(leader, Heartbeat, |_, _| {}), Some(SecondLeader));
     for (to, kind) in [(follower, Append), (follower, Heartbeat), (leader, AppendResponse)] {
         assert_eq!(report(to, kind, |_, _| {}), None, "{kind:?}");
