@@ -83,6 +83,23 @@ fn a_new_swarm_replaces_a_deleted_one_unless_that_may_only_be_out_of_reach() {
 
 #[test]
 #[ignore = "slow"]
+fn nodes_of_one_account_join_the_one_that_has_started_while_they_looked_around() {
+    let Some(lab) = Lab::bridge(1) else { return };
+    // The first node creates its swarm while the others are at different points of their look.
+    let start = |tenths: u32| {
+        let line = format!(r#"sleep {tenths}e-1; exec "$0" up --lan --port 0 --partitions 1"#);
+        lab.start_script(0, &format!("after{tenths}"), &line)
+    };
+    let mut nodes = [0, 4, 8, 12].map(start);
+    for node in &mut nodes {
+        // It has created or joined it.
+        node.says("ed the swarm", LIMIT);
+    }
+    assert_eq!(nodes.iter().filter(|node| node.output().contains("created the swarm")).count(), 1);
+}
+
+#[test]
+#[ignore = "slow"]
 fn without_a_terminal_or_after_a_leave_no_second_swarm_is_created_unasked() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     up(&mut lab, 0, &["--lan"]);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::Up;
-use super::nearby::{IfNearby, OtherSwarms};
+use super::nearby::{IfNearby, OtherSwarms, look_for};
 use super::plan::{Facts, MeantSwarm, Neighbour, StartPlan, Starter};
 use crate::connect::code::{has_code, redeemed};
 use crate::connect::search::Guest;
@@ -62,10 +62,15 @@ impl Up {
             if self.expect.is_some_and(|nodes| nodes.get() > 1) {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
-            let join = others.choose(&target.swarm, self.if_nearby(&facts.starter), output).await?;
-            facts.is_by_code = !join.is_empty();
-            facts.is_alone = join.is_empty();
-            facts.join.extend(join);
+            let found = look_for(&target.swarm).await;
+            // Another node of this account may have started meanwhile. This one joins it, as a later one would.
+            if self.begins_alone(&StartPlan::of(self, &facts)?, target)? {
+                let join =
+                    others.choose(&target.swarm, found, self.if_nearby(&facts.starter), output).await?;
+                facts.is_by_code = !join.is_empty();
+                facts.is_alone = join.is_empty();
+                facts.join.extend(join);
+            }
         }
         StartPlan::of(self, &facts)
     }

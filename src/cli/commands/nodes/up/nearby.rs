@@ -67,20 +67,15 @@ impl OtherSwarms {
         Self { is_service, ..Self::default() }
     }
 
-    /// Looks for a swarm of this name. If there is one, says how to join it, and asks at a terminal. Returns the ticket
-    /// and the addresses with which the node is to join, or nothing if it is to create a swarm.
+    /// If a swarm of this name is nearby, says how to join it, and asks at a terminal. Returns the ticket and the
+    /// addresses with which the node is to join, or nothing if it is to create a swarm.
     pub(crate) async fn choose(
         &mut self,
         name: &str,
+        Neighbours { mut swarms, unreached }: Neighbours,
         if_nearby: IfNearby,
         output: Output,
     ) -> Result<Vec<Hidden<String>>, Failure> {
-        note(&format!("looking for a swarm `{name}` on this network ({:.1} s)", LOOK_WINDOW.as_secs_f64()));
-        let Neighbours { mut swarms, unreached } =
-            look_around(name, LOOK_WINDOW, 1).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot look for other nodes on the network");
-                Neighbours::default()
-            });
         let Some(found) = swarms.pop() else {
             for node in unreached.into_iter().take(MAX_UNREACHED) {
                 self.tell_of_unreached(node, output)?;
@@ -200,6 +195,15 @@ impl OtherSwarms {
             || EventJson::Nearby { name, swarm: swarm.to_string(), host }.json(),
         )
     }
+}
+
+/// Looks for a swarm of this name on the network.
+pub(super) async fn look_for(name: &str) -> Neighbours {
+    note(&format!("looking for a swarm `{name}` on this network ({:.1} s)", LOOK_WINDOW.as_secs_f64()));
+    look_around(name, LOOK_WINDOW, 1).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot look for other nodes on the network");
+        Neighbours::default()
+    })
 }
 
 #[derive(Debug, PartialEq, Eq)]
