@@ -1,7 +1,7 @@
 //! The log segment that is being written, and its write errors.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::StoreStats;
 use super::disk::{Disk, File};
@@ -57,6 +57,7 @@ pub(super) struct Segment {
 #[derive(Debug)]
 pub(super) struct OpenSegment {
     pub(super) number: u64,
+    pub(super) path: PathBuf,
     pub(super) file: Box<dyn File>,
     /// Offset of the next record.
     pub(super) offset: u64,
@@ -77,7 +78,7 @@ impl OpenSegment {
         let path = dir.join(segment_name(number));
         let file = disk.create(&path)?;
         let tail = DirectWriter::open(disk, &path, &*file, 0);
-        Ok(Self { number, file, offset: 0, allocated: 0, begin: 0, has_summary: false, tail })
+        Ok(Self { number, path, file, offset: 0, allocated: 0, begin: 0, has_summary: false, tail })
     }
 
     /// Continues the last segment after its last valid record.
@@ -104,7 +105,7 @@ impl OpenSegment {
         stats.bytes_written += end;
         let tail = DirectWriter::open(disk, &path, &*file, end);
         let Segment { number, bytes, has_summary } = segment;
-        Ok(Self { number, file, offset: end, allocated: bytes.max(end), begin: 0, has_summary, tail })
+        Ok(Self { number, path, file, offset: end, allocated: bytes.max(end), begin: 0, has_summary, tail })
     }
 
     /// Appends a record and waits until it is durable.

@@ -274,8 +274,7 @@ impl LogWriter {
 
     /// Fails as a full disk does if a restart would not find the current segment.
     pub(super) fn check_place(&mut self) -> Result<(), WriteError> {
-        let is_displaced =
-            self.current.file.is_displaced_from(&self.path.join(segment_name(self.current.number)));
+        let is_displaced = self.current.file.is_displaced_from(&self.current.path);
         if is_displaced && !self.is_displaced {
             tracing::warn!(
                 "{} was deleted or moved, so this node stores no more writes, as with a full disk. Move it back, or save \
@@ -457,8 +456,16 @@ impl LogWriter {
         file.write_all_at(&self.buffer, 0).map_err(WriteError::of)?;
         let begin = self.buffer.len() as u64;
         let allocated = allocated.max(begin);
-        let mut current =
-            OpenSegment { number, file, offset: begin, allocated, begin, has_summary: true, tail: None };
+        let mut current = OpenSegment {
+            number,
+            path: path.to_owned(),
+            file,
+            offset: begin,
+            allocated,
+            begin,
+            has_summary: true,
+            tail: None,
+        };
         let room = match current.fill(CHUNK_BYTES as u64, self.config.segment_bytes) {
             // The recycled segment's blocks are the reserve for this case.
             Err(error) if is_full(&error) => {
