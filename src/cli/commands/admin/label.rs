@@ -77,7 +77,9 @@ impl Command for Label {
             (_, true) => {
                 note(&format!("this outlasts a restart. To undo it, run `roundtable label {name} --reset`."));
             }
-            (false, false) if self.reset => note(&format!("{name} had no saved change to undo")),
+            (false, false) if self.reset => note(&format!(
+                "{name} had no saved change to undo. To undo an unsaved one, use --set or --unset, or restart the node."
+            )),
             (false, false) if after != before => note("this is not saved, so it lasts until the node stops"),
             _ => {}
         }
