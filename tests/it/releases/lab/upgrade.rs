@@ -519,7 +519,8 @@ fn upload_during_an_upgrade(origin: Origin) {
     let replace = r#"echo | "$0" dataset put other - --replace"#;
     if origin.level() < FLOOR {
         for line in [put_zeros, replace] {
-            let refused = upgrade.lab.try_script(0, line);
+            // The command retries until its deadline, in case the level rises.
+            let refused = upgrade.lab.try_script(0, &format!("{line} --timeout 5s"));
             assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
         }
         // A listing of one moment needs no log entry, so it works at any level.
