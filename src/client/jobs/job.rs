@@ -199,6 +199,9 @@ pub enum JobError {
     /// The keys of one moment were not copied for the job. Nothing was done.
     #[error("the keys were not copied for the job: {0}")]
     Snapshot(String),
+    /// This key has a collection that is too large for a record. [`Job::live`] can't read it either. Nothing was done.
+    #[error("the collection `{}` is too large for a record. Choose a prefix without it", .0.escape_ascii())]
+    LargeCollection(Vec<u8>),
     /// No member is reachable.
     #[error("no member is reachable")]
     NoNode,

@@ -31,13 +31,16 @@ async fn write(client: &Client, prefix: &[u8], writer: &mut DatasetWriter) -> Re
     for found in client.internal().list_spooled(&Wanted::prefix(prefix)).await? {
         let (key, entry) = found?;
         let entry = AnyEntry::from(entry);
+        if entry.length.is_some() {
+            return Err(JobError::LargeCollection(key.name));
+        }
         record.clear();
         for part in [&key.name[..], b"\t", &readable(&entry)] {
             record.extend_from_slice(part);
         }
         let start = piece.len();
         Format::Records.append(&mut piece, &record);
-        if entry.length.is_some() || piece.len() - start > MAX_RECORD_BYTES {
+        if piece.len() - start > MAX_RECORD_BYTES {
             return Err(JobError::Snapshot(format!(
                 "the {} `{}` is too large for a record. Choose a prefix without it",
                 entry.kind.name(),

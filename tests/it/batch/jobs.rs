@@ -122,6 +122,13 @@ async fn a_job_can_read_keys() {
     let refused = client.job("count").keys("user/").collect(|_| {}).await.unwrap_err();
     assert!(refused.to_string().contains("`user/large` is too large"), "{refused}");
     assert_eq!(collect(client.job("count").keys("user/").live()).await, ["301"]);
+
+    // Reading at the leaders is no way out here, so the error is another one.
+    for _ in 0..3 {
+        client.list("queue").push_back(vec![b'x'; 600_000]).await.unwrap();
+    }
+    let refused = client.job("count").keys("queue").collect(|_| {}).await.unwrap_err();
+    assert_eq!(refused, JobError::LargeCollection(b"queue".to_vec()));
     assert_eq!(futures::StreamExt::count(client.datasets()).await, 1, "no copy of the keys stays");
 }
 
