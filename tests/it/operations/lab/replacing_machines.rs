@@ -103,7 +103,7 @@ fn a_replaced_node_can_be_removed_for_as_long_as_it_is_dialled() {
     let up = |lab: &mut Lab, node: usize| {
         lab.environment
             .insert(node, vec![("LD_PRELOAD", library.clone().into()), ("LATER", later.clone().into())]);
-        let name = ["ash", "oak", "elm", "elm", "yew"][node];
+        let name = ["ash", "oak", "elm", "elm", "lime"][node];
         lab.up_durable_with(node, &[&SMALL[..], &["--replace-after", "1s", "--name", name]].concat());
     };
     (0..5).for_each(|node| up(&mut lab, node));
@@ -129,8 +129,9 @@ fn a_replaced_node_can_be_removed_for_as_long_as_it_is_dialled() {
     std::fs::write(&later, "").expect("a file");
     all_list(&lab, None);
 
-    lab.refuses(&["remove", "fir"], 1, "no member is called");
-    lab.output_of(0, &["remove", "yew"]);
+    // No id has an `l`, so these names can't be the end of one.
+    lab.refuses(&["remove", "larch"], 1, "no member is called");
+    lab.output_of(0, &["remove", "lime"]);
     let refusal = lab.cli(0, &["remove", "elm"]).err;
     let advised =
         refusal.rsplit('`').nth(1).and_then(|it| it.strip_prefix("roundtable remove ")).expect(&refusal);
