@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, mpsc};
 
-use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
+use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet, SigmaskHow};
 use tokio::signal::unix;
 
 use super::ctrl_c;
@@ -13,13 +13,15 @@ use super::ctrl_c;
 static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
 /// The number of the last SIGINT or SIGTERM since a user's command has ended, or 0.
 static TOLD_AGAIN: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
-/// The thread of [`confine_signals`], which drops what it is sent.
-static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
+/// The thread of [`confine_signals`], which runs what it is sent.
+static RECEIVER: OnceLock<mpsc::Sender<Task>> = OnceLock::new();
 /// The signals that were ignored before any was caught.
 static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| {
     let all = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
     all.into_iter().filter(|signal| roundtable_core::os::is_ignored(signal.as_raw())).collect()
 });
+
+type Task = Box<dyn FnOnce() + Send>;
 
 /// A signal.
 pub(crate) type Signal = rustix::process::Signal;
@@ -37,26 +39,15 @@ impl Signals {
     /// Catches them from now on.
     pub(crate) fn new() -> io::Result<Self> {
         let told = Arc::default();
-        let is_first = TOLD.set(Arc::clone(&told)).is_ok();
-        if is_first && is_caught(Signal::INT) {
-            ctrl_c::watch(Signal::INT)?;
+        if TOLD.set(Arc::clone(&told)).is_err() {
+            return Self::listen();
         }
-        let catch = |signal: Signal| {
-            if !is_caught(signal) {
-                return Ok(None);
-            }
-            let number = signal.as_raw();
-            let record = |flag| {
-                signal_hook::flag::register_usize(number, Arc::clone(flag), number.unsigned_abs() as usize)
-            };
-            if is_first {
-                record(&told)?;
-            }
-            if is_first && signal != Signal::HUP {
-                record(&TOLD_AGAIN)?;
-            }
-            unix::signal(number.into()).map(Some)
-        };
+        delaying_signals(|| record_signals(&told).and_then(|()| Self::listen()))
+    }
+
+    fn listen() -> io::Result<Self> {
+        let catch =
+            |signal: Signal| is_caught(signal).then(|| unix::signal(signal.as_raw().into())).transpose();
         Ok(Self {
             interrupt: catch(Signal::INT)?,
             terminate: catch(Signal::TERM)?,
@@ -103,14 +94,38 @@ async fn receive(caught: Option<&mut unix::Signal>) {
     }
 }
 
+/// Installs the handlers that write `told` and [`TOLD_AGAIN`].
+fn record_signals(told: &Arc<AtomicUsize>) -> io::Result<()> {
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP].into_iter().filter(|signal| is_caught(*signal)) {
+        if signal == Signal::INT {
+            ctrl_c::watch(signal)?;
+        }
+        let number = signal.as_raw();
+        let record = |flag| {
+            signal_hook::flag::register_usize(number, Arc::clone(flag), number.unsigned_abs() as usize)
+        };
+        record(told)?;
+        if signal != Signal::HUP {
+            record(&TOLD_AGAIN)?;
+        }
+    }
+    Ok(())
+}
+
+/// Keeps signals pending while `install` runs. From its first step on, a signal no longer ends this process, so one that
+/// arrived before its last step would be lost. Without [`confine_signals`], another thread may still take it.
+fn delaying_signals<T>(install: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let mask = on_receiver(|| ending_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK))?;
+    let installed = install();
+    on_receiver(move || mask.thread_set_mask())?;
+    installed
+}
+
 /// The number of the last signal. Its handler has recorded it, even if no task has heard of it.
 pub(crate) fn last_signal() -> Option<i32> {
     // A thread runs the handlers of its signals before it does anything else.
-    let (probe, dropped) = mpsc::sync_channel(0);
-    if RECEIVER.get().is_some_and(|thread| thread.send(probe).is_ok()) {
-        let _ = dropped.recv();
-    }
-    i32::try_from(TOLD.get()?.load(Ordering::SeqCst)).ok().filter(|number| *number != 0)
+    let number = on_receiver(|| TOLD.get().map(|told| told.load(Ordering::SeqCst)))?;
+    i32::try_from(number).ok().filter(|number| *number != 0)
 }
 
 /// Waits for a signal that may have ended the writer of our input. Here all get it at once.
@@ -134,10 +149,22 @@ pub(crate) fn insists() -> bool {
 /// preempted before its handler. Call this before other threads start, and start no child, which would inherit the mask.
 pub(crate) fn confine_signals() -> io::Result<()> {
     LazyLock::force(&IGNORED);
-    let (sender, probes) = mpsc::sync_channel(1);
-    std::thread::Builder::new().spawn(move || probes.into_iter().for_each(drop))?;
+    let (sender, tasks) = mpsc::channel();
+    std::thread::Builder::new().spawn(move || tasks.into_iter().for_each(|task: Task| task()))?;
     RECEIVER.get_or_init(|| sender);
-    Ok(SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]).thread_block()?)
+    Ok(ending_signals().thread_block()?)
+}
+
+/// Runs a task on the thread of [`confine_signals`], or on this one if there is none.
+fn on_receiver<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'static) -> T {
+    let Some(thread) = RECEIVER.get() else { return task() };
+    let (answer, answered) = mpsc::sync_channel(1);
+    thread.send(Box::new(move || drop(answer.send(task())))).expect("the thread never ends");
+    answered.recv().expect("the thread never ends")
+}
+
+fn ending_signals() -> SigSet {
+    SigSet::from_iter([SIGHUP, SIGINT, SIGTERM])
 }
 
 /// Whether this process ignored a signal at its start.

@@ -622,6 +622,35 @@ fn half_an_input_becomes_no_result() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_signal_is_not_lost_while_its_handler_is_being_installed() {
+    // This prolongs the microseconds in which the signal is caught, but the handler isn't ready.
+    let slowly = "strace -D -o /dev/null -e inject=rt_sigaction:delay_exit=200ms";
+    let lab = lab();
+    if Lab::said(Cell::new(&lab, "strace").command(&["strace", "true"])).code != Some(0) {
+        return skip("strace is missing, or may not trace here");
+    }
+    let program = fs::canonicalize(binary()).unwrap();
+    for command in ["sort -o out", "job run distinct -i - -o out", "dataset put $NAME -", "import -"] {
+        row([Signal::INT, Signal::TERM, Signal::HUP], |signal| {
+            let cell = Cell::new(&lab, (command, signal));
+            cell.holds("echo old >out");
+            let input = cell.pipe("in");
+            let mut started = cell.start(&format!("{slowly} $RT {command} <in"), End::Signal(signal));
+            within(LIMIT, &format!("{}: it catches the signal", cell.what), || {
+                // Bash has handlers too.
+                let has_begun = fs::read_link(format!("/proc/{}/exe", started.id())).ok()? == program;
+                (has_begun && started.catches(signal)).then_some(())
+            });
+            started.signal(signal);
+            drop(input);
+            assert!(!started.ended(LIMIT).success(), "{}: {}", cell.what, cell.output());
+            cell.holds("[ $(<out) = old ]; $RT dataset list >list; ! grep $NAME list");
+        });
+    }
+}
+
 /// Each writes the file that follows it. Its script succeeds if `got` is the whole of that, and nothing else.
 const WRITERS: [(&str, &str); 7] = [
     ("sort ../numbers -o", "cmp got ../numbers"),
