@@ -8,7 +8,7 @@ use indicatif::ProgressBar;
 use super::queue::{ImportQueue, SourceItem};
 use super::record::ImportWrite;
 use crate::connect::Client;
-use crate::local::signals::interruptible;
+use crate::local::signals::{self, interruptible};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
 use roundtable_client::Error;
@@ -67,7 +67,11 @@ impl ImportWriter {
                 round.await;
             }
             match end {
-                Some(Ok(())) => return std::mem::take(&mut lock(&self.tally)),
+                Some(Ok(())) => {
+                    // On Windows, the Ctrl-C that has cut the input short may arrive only now.
+                    signals::check().unwrap_or_else(interrupted);
+                    return std::mem::take(&mut lock(&self.tally));
+                }
                 Some(Err(why)) => self.stop(Failure::other(why)),
                 None => {}
             }
